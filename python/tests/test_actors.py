@@ -167,7 +167,7 @@ def test_failed_timer_waits_no_longer_than_its_period(monkeypatch, every, pause_
     vars(actor).update(_hello=Mock(device="hall/loop"), lab=Mock())
 
     timers = TimerThread(actor)
-    timers._send("tick")
+    timers._send_expiry("tick")
     assert timers._failures["tick"][1] == 100 + pause_s
 
 
@@ -266,7 +266,7 @@ def test_failing_timer_raises_an_alarm_and_stays_due(lab):
 
 
 def test_timer_that_cannot_work_is_refused():
-    with pytest.raises(ValueError, match="less than 1 s"):
+    with pytest.raises(ValueError, match=r"less than 0\.1 s"):
         timer(every="10ms")(lambda self: None)
     with pytest.raises(TypeError, match="give a period by name"):
         timer("10s")

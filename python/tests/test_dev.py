@@ -492,3 +492,29 @@ def test_single_file_becomes_a_project_with_its_imports_and_data(terminal):
     file.write_text("# /// script\n# dependencies = [\n# ///\n")
     with pytest.raises(ConfigError, match="is not TOML"):
         open_code(file)
+
+
+def test_saved_driver_waits_for_the_run_that_reads_it(terminal):
+    terminal.save(
+        "log.py",
+        "from labkeeper.program import Procedure\nclass Log(Procedure):\n    def run(self):\n"
+        "        while True: self.record(x=self.measure('bench/oven/reading')); self.sleep(0.1)\n",
+    )
+    with (
+        serving(Instrument) as server,
+        terminal.dev(
+            "oven.py", "--link", f"tcp://{server.address}", "log.py", "--port", str(free_port())
+        ),
+    ):
+        terminal.expect("the web UI is at")
+        with labkeeper.connect(timeout=60) as lab:
+            good(lab, "bench/oven/reading")
+            good(lab, "bench/log/state")
+            run = lab.start_run("bench/log")
+            until(lambda: len(lab.load_run(run.id)), "the run has a row")
+
+            terminal.save("scaling.py", "FACTOR = 2")
+            terminal.expect("oven.py will be loaded after the run")
+            lab.stop_run(run)
+            good(lab, "bench/oven/reading", lambda reading: reading == 2)
+            assert set(lab.load_run(run.id)["x"]) == {1}

@@ -446,3 +446,46 @@ def test_procedure_is_deployed_only_into_the_directory_of_the_node(tmp_path):
         run = lab.wait_run(lab.start_run("hall/sweep", {"points": 3}), "2min")
         assert lab.load_run(run)["point"].tolist() == [0, 1, 2]
         assert (run.empty_cells, run.unsettled_rows) == (0, 0)
+
+
+def install_here(folder, monkeypatch, origin):
+    info = folder / "vendor-1.dist-info"
+    info.mkdir(parents=True)
+    (info / "METADATA").write_text("Metadata-Version: 2.1\nName: vendor\nVersion: 1\n")
+    (info / "direct_url.json").write_text(json.dumps({"url": "file:///src/vendor", **origin}))
+    monkeypatch.syspath_prepend(folder)
+    return info
+
+
+@pytest.mark.parametrize("dependency", ["vendor", "outer"])
+@pytest.mark.parametrize(
+    "origin",
+    [
+        {"dir_info": {"editable": True}},
+        {"archive_info": {"hashes": {"sha256": "0" * 64}}},
+        {"vcs_info": {"vcs": "git", "commit_id": "1" * 40}},
+    ],
+)
+def test_release_never_replaces_a_package_from_elsewhere(tmp_path, monkeypatch, dependency, origin):
+    write_wheel(wheels := tmp_path / "wheels", "vendor", 1, {})
+    write_wheel(wheels, "outer", 1, {}, "Requires-Dist: vendor\n")
+    write_project(folder := tmp_path / "oven", [dependency], {"oven.py": ""})
+    info = install_here(tmp_path / "packages", monkeypatch, origin)
+
+    with pytest.raises(ConfigError, match="vendor is installed here from file:///src/vendor"):
+        _lock.lock(Code(folder), wheels, upgrade=False)
+
+    # The remedy: the same wheel here and on the site.
+    same = {"url": next(wheels.glob("vendor*")).as_uri(), "archive_info": {}}
+    (info / "direct_url.json").write_text(json.dumps(same))
+    _lock.lock(Code(folder), wheels, upgrade=False)
+
+
+def test_wheels_need_only_the_packages_of_one_machine(tmp_path):
+    needs = [("maconly", "sys_platform == 'darwin'"), ("newer", "python_version >= '3.30'")]
+    metadata = "".join(f"Requires-Dist: {name}; {marker}\n" for name, marker in needs)
+    write_wheel(wheels := tmp_path / "wheels", "vendor", 1, {}, metadata)
+    write_project(folder := tmp_path / "oven", ["vendor"], {"oven.py": ""})
+
+    _lock.lock(Code(folder), wheels, upgrade=False)
+    assert [line.split()[0] for line in _lock.requirements(_lock.read(folder))] == ["vendor==1"]

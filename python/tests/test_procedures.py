@@ -80,7 +80,8 @@ def test_examples_of_the_guide_work() -> None:
     names["test_iv_sweep"]()
 
     tags = {
-        "hall/dmm/resistance": lambda site: 300 / float(site.value("furnace/oven/target")) - 0.5
+        "hall/dmm/resistance": lambda site: 300 / float(site.value("furnace/oven/target")) - 0.5,
+        "furnace/oven/temperature": lambda site: site.value("furnace/oven/target"),
     }
     report = run_program(names["Anneal"], tags=tags, kill_at="each step")
     assert timeline(report) == [(0, 200), (8 * HOUR, 400), (16 * HOUR, 20)]

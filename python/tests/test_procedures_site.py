@@ -61,12 +61,19 @@ def test_replay_takes_arrays_from_the_rows(tmp_path: Path) -> None:
         assert (len(data), data["total"][-1]) == (3, 100 + 4 + 6)
 
 
-def test_array_that_is_not_recorded_fails_the_first_run(tmp_path: Path) -> None:
-    with workbench(tmp_path, "UnrecordedTrace", **ONE_NODE) as bench:
-        ended = bench.lab.wait_run(bench.lab.start_run(PROGRAM), 60, check=False)
+def test_replay_gets_the_arrays_that_no_row_has_until_the_run_ends(tmp_path: Path) -> None:
+    def replay_files() -> list[Path]:
+        return [file for file in tmp_path.rglob("*.parquet") if len(file.name.split("-")[0]) > 18]
 
-        assert (ended.state, bench.instrument.values["output"]) == ("failed", 0)
-        assert "the array of bench/smu/trace was not recorded" in ended.message
+    with workbench(tmp_path, "UnrecordedTrace", **ONE_NODE) as bench:
+        run = start_until_last_wait(bench)
+        assert replay_files()
+        crash_and_continue(bench)
+        ended = bench.lab.wait_run(run, 60)
+
+        assert (ended.warning, bench.instrument.events.count("current?")) == ("", 3)
+        assert bench.lab.load_run(ended)["difference"].tolist() == [[4.0] * 5_000] * 2
+        until(lambda: not replay_files(), "the replay table is deleted")
 
 
 def test_setpoint_waits_for_its_ramp_unless_it_is_told_not_to(tmp_path: Path) -> None:

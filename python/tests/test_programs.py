@@ -188,7 +188,11 @@ def test_journal_is_read_page_by_page_and_from_one_run():
             run.site.run.id, run.site.run.steps[0].name = "next", "renamed"
         return response
 
-    run = trial(Anneal, tags={RESISTANCE: lambda simulation: simulation.value(TARGET) / 100})
+    tags = {
+        TEMPERATURE: lambda simulation: simulation.value(TARGET),
+        RESISTANCE: lambda simulation: simulation.value(TARGET) / 100,
+    }
+    run = trial(Anneal, tags=tags)
     lab = _SimulatedLab(run)
     assert lab.program_run("anneal") is None
     run.run()

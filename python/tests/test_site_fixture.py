@@ -274,3 +274,32 @@ def test_any_document_survives_being_written_as_toml():
 
     for document in (table(0) for _ in range(300)):
         assert tomllib.loads(_config.to_toml(document)) == document
+
+
+def test_single_file_is_tested_like_a_project(tmp_path):
+    (tmp_path / "gauge.py").write_text(
+        "from labkeeper.driver import Driver, Twin, tag\n"
+        "class Fake(Twin):\n    def answer(self, sent): return b'7\\n'\n"
+        "class Gauge(Driver):\n    twin = Fake\n"
+        "    @tag\n    def level(self) -> float: return float(self.link.ask('L?'))\n"
+    )
+    (tmp_path / "site.toml").write_text(
+        '[site]\nname = "Rig"\n[segments.hall]\n[devices.gauge]\nsegment = "hall"\n'
+        f'driver = "python"\ncode = "gauge 0.1.0"\ndigest = "{"0" * 32}"\nclass = "Gauge"\n'
+        'link = "tcp://gauge.invalid:1"\ntags.level = { type = "f64" }\n'
+    )
+    (tmp_path / "test_gauge.py").write_text(
+        "import pytest\n"
+        "def test_bench(bench): assert bench.read('level') == 7\n"
+        "@pytest.mark.labkeeper_site('site.toml', nodes=1)\n"
+        "def test_site(site): assert site.lab.until('hall/gauge/level', timeout=60) == 7\n"
+    )
+
+    result = subprocess.run(
+        [sys.executable, "-m", "pytest", "-q", "-W", "error"],
+        cwd=tmp_path,
+        env=os.environ | {"LABKEEPER_BIN": str(PROGRAM)},
+        capture_output=True,
+        text=True,
+    )
+    assert "2 passed" in result.stdout, result.stdout

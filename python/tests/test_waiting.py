@@ -34,11 +34,29 @@ def polled(messages):
     return pb.GetTagsResponse(tags=messages[0].readings)
 
 
-def wait(*script, initial=None, holds=None, **conditions):
+class WatchedSite(FakeSite):
+    """A measurement gives the last watched sample, unless `measured` has other responses."""
+
+    def __init__(self, *script, measured=()):
+        super().__init__(*script)
+        self.measured, self.watched = list(measured), []
+
+    def respond(self, step):
+        if getattr(step, "method", "").endswith("MeasureTags"):
+            readings = self.measured.pop(0)[0].readings if self.measured else self.watched
+            return [pb.MeasureTagsResponse(tags=readings).SerializeToString()], int(NOW + self.time)
+
+        response = super().respond(step)
+        if isinstance(response, list):
+            self.watched = pb.WatchTagsResponse.FromString(response[-1]).readings or self.watched
+        return response
+
+
+def wait(*script, initial=None, holds=None, measured=(), **conditions):
     """Returns the result of `until` and the simulated time that it took. Each message of the script
     takes 0.1 s.
     """
-    site = FakeSite(polled(initial or script[0]), *script)
+    site = WatchedSite(polled(initial or script[0]), *script, measured=measured)
     return site.run(_until.until(site.session, TAG, holds, **conditions)), site.time
 
 
@@ -87,6 +105,16 @@ def test_lasting_restarts_after_any_interruption(interruption):
     assert wait(*script, above=1, lasting=1)[0].value == 7
 
 
+def test_until_does_not_end_with_a_poll_that_a_new_reading_contradicts():
+    script = [sample(5, time_s=1), HEARTBEAT, sample(5, time_s=1), sample(7, time_s=3)]
+    assert wait(*script, measured=[sample(0, time_s=2)], above=1)[0] == 7
+
+
+def test_until_does_not_end_with_an_old_poll_if_the_new_reading_is_bad():
+    with pytest.raises(TimeoutError, match="no new one has confirmed it"):
+        wait(sample(5), HEARTBEAT, measured=[sample(5, TIMEOUT)] * 9, above=1, timeout=3)
+
+
 def test_until_ignores_a_watched_value_from_before_a_verified_setpoint():
     assert (
         wait(
@@ -126,7 +154,7 @@ def test_lasting_continues_only_through_the_gap_of_a_time_correction(
         {"name": TAG.partition("/")[0], "owner": "a", "epoch": 1, "takeover_epoch": 1},
     )
     initial.tags[0].poll_ms = poll_s * 1_000
-    site = FakeSite(initial, update)
+    site = WatchedSite(initial, update)
     site.statuses["a"] = {"segments": [segment]}
     site.run(_until.until(site.session, TAG, above=1, lasting=60))
     assert site.time == pytest.approx(ends_at, abs=0.5)
@@ -146,7 +174,7 @@ def test_lasting_restarts_after_the_client_was_stalled():
 
 
 def test_until_keeps_its_timeout_while_no_node_responds():
-    site = FakeSite(polled(sample(5)), sample(5), FROZEN)
+    site = WatchedSite(polled(sample(5)), sample(5), FROZEN)
     with pytest.raises(TimeoutError, match="bad:disconnected"):
         site.run(_until.until(site.session, TAG, above=1, lasting=2, timeout=8))
     assert 8 <= site.time < 8.1

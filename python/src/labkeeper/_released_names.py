@@ -3,6 +3,7 @@ each object's class, and a run journal names that of each exception's class.
 """
 
 import sys
+from collections.abc import Iterable
 
 # The present name of each module, and its released name.
 RELEASED_NAMES = {
@@ -26,3 +27,8 @@ def register_released_names() -> None:
     for name, released_name in RELEASED_NAMES.items():
         if name in sys.modules:
             sys.modules[released_name] = sys.modules[name]
+
+
+def without_older_names(names: Iterable[str], *older: str) -> list[str]:
+    """Returns the result of `__dir__`, so that completion offers one name for each thing."""
+    return [name for name in names if name not in older]

@@ -45,6 +45,8 @@ from .tables import Update
 from .types import Reading
 
 if TYPE_CHECKING:
+    from typing_extensions import deprecated
+
     from ._client import _typing
 
 __all__ = ["Control", "Device", "Lab", "Recording", "Subscription", "Tag", "connect"]
@@ -180,7 +182,7 @@ class Lab(Shell[_Connection]):
     until = _call(_until.until)
     set = _call(_commands.set)
     set_and_measure = cast("_typing.AsyncSetAndMeasure", _call(_set_and_measure.set_and_measure))
-    call = run = _call(_commands.run)
+    call = _call(_commands.run)
     select = _call(_commands.select)
     command = _call(_commands.command)
     cancel = _call(_commands.cancel)
@@ -200,7 +202,7 @@ class Lab(Shell[_Connection]):
     restore_preset = _call(_presets.restore_preset)
     undo_restore = _call(_presets.undo_restore)
     wait_for_restore = _call(_presets.wait_for_restore)
-    stop_restore = cancel_restore = _call(_presets.cancel_restore)
+    stop_restore = _call(_presets.cancel_restore)
     restores = _call(_presets.restores)
     start_run = _call(_runs.start_run)
     get_run = _call(_runs.get_run)
@@ -226,6 +228,20 @@ class Lab(Shell[_Connection]):
     history = _call(_history.history)
     export = _call(_history.export)
     follow = _batches(_follow.follow)
+
+    if TYPE_CHECKING:
+
+        @property
+        @deprecated("Use `call`.")
+        def run(self) -> Callable[..., Any]: ...
+
+        @property
+        @deprecated("Use `stop_restore`.")
+        def cancel_restore(self) -> Callable[..., Any]: ...
+
+    else:
+        run, cancel_restore = call, stop_restore
+
     _wait_on = _call(_commands.wait_on)
     _steer = _call(_commands.steer)
     _handle = _call(_alarms.handle)

@@ -44,17 +44,21 @@ def to_pandas(table: Readings | History) -> Any:
         if isinstance(column, Categorical):
             return pd.Categorical.from_codes(column.codes, column.categories, validate=False)
         if column.dtype.kind == "M":
-            # Passing integers avoids the copy that pandas would make of datetimes.
-            return pd.DatetimeIndex(
-                column.view("i8"),
-                dtype=pd.DatetimeTZDtype(np.datetime_data(column.dtype)[0], "UTC"),
-                copy=False,
-            )
+            return _to_pandas_times(column)
         return column
 
     return pd.DataFrame(
         {name: convert(column) for name, column in columns(table).items()}, copy=False
     )
+
+
+def _to_pandas_times(times: Array) -> Any:
+    """pandas joins only times of one unit, and those of a run are in nanoseconds."""
+    import pandas as pd
+
+    # Passing integers avoids the copy that pandas would make of datetimes.
+    nanoseconds = times.astype("M8[ns]", copy=False).view("i8")
+    return pd.DatetimeIndex(nanoseconds, dtype=pd.DatetimeTZDtype("ns", "UTC"), copy=False)
 
 
 def to_arrow(table: Readings | History) -> Any:
@@ -93,7 +97,7 @@ def to_wide(history: History, every_ms: int) -> Any:
         raise ValueError(f"{size}: choose a longer interval, a shorter period or fewer tags")
     grid = np.arange(times.start, times.stop, times.step, dtype="i8")
     by_tag = {tag: list(group) for tag, group in groupby(history._tag_histories, attrgetter("tag"))}
-    index = pd.DatetimeIndex(grid, dtype=pd.DatetimeTZDtype("ms", "UTC"), name="time")
+    index = _to_pandas_times(grid.view("M8[ms]")).rename("time")
     frame = pd.DataFrame(
         {tag: _held_values(tag_histories, grid) for tag, tag_histories in by_tag.items()},
         index=index,

@@ -11,12 +11,13 @@ import tempfile
 import threading
 import time
 import uuid
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sized
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
 from functools import partial
-from typing import Any, ParamSpec, Protocol, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, ParamSpec, Protocol, TypeVar, cast, overload
 
 from ._client._sync import Lab
 from ._dev.saved_code import beginning_run
+from ._dev.used_devices import UsedDevices
 from ._formats._time import Duration
 from ._inference._run import Run
 from ._plans._until import Condition
@@ -33,17 +34,22 @@ from ._programs._journal import (
     truncate,
 )
 from ._programs._run_state import Failed
-from ._programs._timers import Timer, TimerThread, timer
+from ._programs._timers import Timer, TimerThread, add_store_action, timer
 from ._records._row_marks import OnBadReading
+from ._released_names import without_older_names
 from ._rpc._core import Call
 from ._rpc._session import Sender
 from ._rpc._wire import Message, enum_name, from_value
-from .driver._declarations._class import Driver, Kept, Tag, Value, members, tag
+from .driver._declarations._class import Driver, Kept, Tag, Value, may_be_hidden, members, tag
 from .driver._execution._actor_errors import ActorErrors
+from .driver._execution._blocking import redirect_sleep
 from .driver._execution._port import ConfigError
 from .driver._execution._transactions import Transactions
 from .errors import LabError, Rejected, Superseded, Unreachable
 from .types import Outcome, Reading, Wait
+
+if TYPE_CHECKING:
+    from typing_extensions import deprecated
 
 __all__ = [
     "Actor",
@@ -81,8 +87,8 @@ class Actor(Driver):
     """A driver without an instrument. It has replicated state, actions, timers and computed tags.
 
     A getter that calls `float(self.lab.get(...))` on a bad input produces a bad sample. An action
-    can assign to `Kept` tags, and its assignments are committed with its result. The exception of
-    an action goes to its caller, and the actor continues.
+    can assign to `Kept` tags, and its assignments are committed with its result. Timers and `@on`
+    methods can assign too. An exception fails only its own call, and the actor continues.
     """
 
     lab: Lab
@@ -133,7 +139,15 @@ class Actor(Driver):
         if self._transactions and not isinstance(self, _Runnable):
             self.lab._session.sender = partial(self._sender, self._transactions)
             lab.on_request = self._note_request
-            self._timers = self._timers or TimerThread(self)
+            if not self._timers:
+                self._timers = TimerThread(self)
+                self._timers.start()
+
+    def __init_subclass__(cls) -> None:
+        # A program's run has its own view of the kept tags, so its other methods cannot assign.
+        if not hasattr(cls, "cleanup_timeout"):
+            add_store_action(cls)
+        super().__init_subclass__()
 
     def _note_request(self, request: Call) -> None:
         # The expiry of a timer is not a part of the action that is running.
@@ -172,12 +186,16 @@ class Actor(Driver):
     def _store_kept(self, name: str, value: Value) -> None:
         if not (self._transactions and self._transactions.assign(name, value)):
             places = (
-                "a program's run(), or from feature level 4 in an actor's action or timer that is "
-                "not a stop or a safe value"
+                "a program's run(), or from feature level 4 in an actor's timer, @on method, or "
+                "action that is not a stop or a safe value"
             )
             raise RuntimeError(
                 f"{name} is stored by the site, and can be assigned only in {places}"
             )
+
+
+def __dir__() -> list[str]:
+    return without_older_names(globals(), "Computed", "Program")
 
 
 class Computed(Actor):
@@ -213,18 +231,12 @@ def own_tag(actor: Actor, name: str) -> str:
         name: The name of the tag in the class.
 
     Examples:
-        >>> from labkeeper.driver import action, on
-        >>> class Door(Actor):
-        ...     openings = Kept(0)
-        ...
+        >>> from labkeeper.driver import action
+        >>> class Countdown(Actor):
         ...     @action
-        ...     def count(self) -> None:
-        ...         self.openings += 1
-        ...
-        ...     @on("furnace/furnace-1/door_closed")
-        ...     def watch(self, reading: labkeeper.Reading) -> None:
-        ...         if not reading:
-        ...             self.lab.call(own_tag(self, "count"), wait="committed")
+        ...     def count(self, left: int) -> None:
+        ...         if left:
+        ...             self.lab.call(own_tag(self, "count"), left - 1, wait="committed")
     """
     return actor._tag_path(name)
 
@@ -346,6 +358,8 @@ class _Runnable(Computed):
             activity = f"(paused, because {run.forced_output} left its value) {activity}".strip()
         elif run and run.journal.is_suspended:
             activity = f"(waiting after an outage) {activity}".strip()
+        elif run and run.awaited_output:
+            activity = f"(waiting for {run.awaited_output}) {activity}".strip()
         elif run and run.unconfirmed_output and self.running:
             activity = f"(waiting for {run.unconfirmed_output} to respond) {activity}".strip()
         return truncate(
@@ -464,6 +478,9 @@ class _Runnable(Computed):
         self._lab.on_outcome = cast(ProgramLab, self.lab).on_outcome = self._on_outcome
         self._lab.on_measure = cast(ProgramLab, self.lab).on_measure = self._on_measure
         self._lab.on_measured = cast(ProgramLab, self.lab).on_measured = self._on_measured
+        self._lab.on_read = cast(ProgramLab, self.lab).on_read = self._on_read
+        self._lab.on_set = cast(ProgramLab, self.lab).on_set = self._on_set
+        self._used_devices = UsedDevices(self._hello.device)
         self._driver_thread = threading.current_thread()
         self._stored_at: dict[str, float] = {}
         self._worker = worker
@@ -484,7 +501,23 @@ class _Runnable(Computed):
     def _on_request(self, request: Call) -> Call | bytes:
         self._note_request(request)
         run = self._active_run
+        if run and threading.current_thread() is not self._driver_thread:
+            self._used_devices.note(request)
         return run.before_request(request) if run else request
+
+    def _on_read(self, method: str, read: partial[Any]) -> Any:
+        run = self._active_run
+        return run.read_or_replay(method, read) if run else read()
+
+    def _on_set(self, tag: str, value: Any) -> Outcome | None:
+        run = self._active_run
+        return run.before_set(tag, value) if run else None
+
+    def _on_sleep(self, duration_s: float, sleep: Callable[[float], None]) -> None:
+        if run := self._active_run:
+            run.sleep_plainly(duration_s, sleep)
+        else:
+            sleep(duration_s)
 
     def _on_outcome(self, outcome: Outcome) -> None:
         if run := self._active_run:
@@ -563,6 +596,8 @@ class _Runnable(Computed):
 
         The checkpoint is committed before a run's first step, and again before `running` is reset.
         """
+        redirect_sleep(self._on_sleep)
+
         ending: tuple[str, str] | None = None
         while True:
             try:
@@ -613,6 +648,9 @@ class _Runnable(Computed):
             if verdict.failure:
                 run._fail(verdict.failure)
 
+        if not is_resumed:
+            self._used_devices.clear()
+        self._lab._session.open_runs = int(run.has_axes)
         self._checkpoint_error, self._active_run = "", run
         return run.execute()
 
@@ -651,15 +689,21 @@ class _Runnable(Computed):
 class Procedure(_Runnable):
     """A measurement or a recipe that the site runs. `lab.start_run` starts or queues a run.
 
-    Each call of `set`, `measure`, `record`, `call_action`, `sleep`, `until` and `call` is a step.
-    After a crash or a takeover, `run` is called again from the start. Each finished step then
-    returns its first result at once, and touches no instrument. A run that differs from its journal
-    is cleaned up, and fails.
+    Each call of `set`, `measure`, `record`, `call_action`, `sleep`, `until`, `elapsed` and `call`
+    is a step. So is a read through `self.lab`. After a crash or a takeover, `run` is called again
+    from the start. Each finished step then returns its first result at once, and touches no
+    instrument. A run that differs from its journal is cleaned up, and fails.
+
+    A run holds each output from its first `set` until the end of its cleanup.
     """
 
     cleanup_timeout: Duration = "1h"
     """How long the cleanup may take after a stop. Its setpoints wait for their ramps."""
     on_bad_reading = "empty"
+    held_outputs: Sequence[str] = ()
+    """Tags and globs that a run holds from its start. It waits until no other run needs any."""
+    shared_outputs: Sequence[str] = ()
+    """Tags and globs that a run sets without holding them, and regardless of other runs."""
     _replaced_attributes: dict[str, object]
     """The earlier values of the attributes that the last run has assigned."""
 
@@ -749,8 +793,7 @@ class Procedure(_Runnable):
     def measure(self, tags: str | Iterable[str], *, timeout: Duration = "1min") -> Any:
         """Has the devices read now. Returns a `Reading`, or for a list a dict of them by tag.
 
-        A reading has its value, unit, quality, time and labels. It has no setpoint or limits. The
-        reading of an array must be passed to the next `record`.
+        A reading has its value, unit, quality, time and labels. It has no setpoint or limits.
 
         Args:
             tags: A tag, or a list of tags and globs.
@@ -801,7 +844,29 @@ class Procedure(_Runnable):
             str(tag), value, arguments=arguments, wait=wait, reason=reason, expires=expires
         )
 
-    run_action = call_action
+    if TYPE_CHECKING:
+
+        @property
+        @deprecated("Use `call_action`.")
+        def run_action(self) -> Callable[..., Any]: ...
+
+    else:
+        run_action = call_action
+
+    @may_be_hidden
+    def elapsed(self) -> float:
+        """Returns the seconds since the run began. A replay gets the first result.
+
+        Examples:
+            >>> class Decay(Procedure):
+            ...     def run(self):
+            ...         while (seconds := self.elapsed()) < 120:
+            ...             self.record(elapsed=(seconds, "s"))
+            ...             self.sleep("1min")
+            >>> run_program(Decay).rows
+            [{'elapsed': 0.0}, {'elapsed': 60.0}]
+        """
+        return self._current_run().elapsed()
 
     def call(self, function: Callable[P, T], /, *arguments: P.args, **keywords: P.kwargs) -> T:
         """Calls a function as one step, and returns its result as JSON gives it back.
@@ -860,6 +925,9 @@ class Procedure(_Runnable):
     def lab(self, lab: Lab) -> None:
         self._own_lab = lab
 
+    def __dir__(self) -> list[str]:
+        return without_older_names(super().__dir__(), "run_action")
+
     def __init_subclass__(cls) -> None:
         # A class may declare the control tags again, for example to give `running` a safe value.
         for name, member in vars(cls).items():
@@ -902,7 +970,8 @@ class Procedure(_Runnable):
 def _is_reserved(name: str) -> bool:
     """Whether `Procedure` has a tag or a method of this name."""
     member = inspect.getattr_static(Procedure, name, None)
-    return isinstance(member, Tag | Kept) or inspect.isfunction(member)
+    is_method = inspect.isfunction(member) and not hasattr(member, "may_be_hidden")
+    return isinstance(member, Tag | Kept) or is_method
 
 
 class Program(_Runnable):

@@ -99,6 +99,8 @@ class Readings(_Table, Mapping[str, Reading]):
     _arrays: Mapping[str, Any] = {}
     # The `unsettled` of each reading.
     _unsettled: tuple[str, ...] = ()
+    # The `axis` of each reading that has one.
+    _axes: Mapping[str, Reading] = {}
 
     def __init__(self, cells: dict[str, RawSample], about: Mapping[str, dict[str, Any]]) -> None:
         self._cells, self._metadata = cells, about
@@ -119,6 +121,7 @@ class Readings(_Table, Mapping[str, Reading]):
             quality=quality_name(quality),
             time=time,
             unsettled=self._unsettled,
+            axis=self._axes.get(tag),
             **self._metadata[tag],
         )
 

@@ -4,15 +4,17 @@ contact the site must be awaited.
 
 from __future__ import annotations
 
+import importlib
 import numbers
 from collections.abc import Hashable, Iterable, Mapping
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field, fields, replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias, cast
 
 from ._client._arithmetic import Arithmetic, as_stored
 from ._formats import _html
 from ._formats._time import Duration
+from ._released_names import without_older_names
 from ._rpc._wire import Value as Value
 from .errors import BadQuality, LabError
 
@@ -155,6 +157,8 @@ class Reading(Arithmetic):
     """For a reading from `measure`: the tags that the same client had set, and that were still
     moving or had failed.
     """
+    axis: Reading | None = field(default=None, repr=False, compare=False, kw_only=True)
+    """For an array that was measured during a run: the reading of the tag `x`."""
 
     @property
     def is_good(self) -> bool:
@@ -203,6 +207,28 @@ class Reading(Arithmetic):
                 else f"{self.tag} is not an array"
             )
         return cast("NDArray[Any]", value)
+
+    def with_value(self, value: Any, unit: str | None = None) -> Reading:
+        """Returns a copy with a computed value. A row then has that value with the reading's unit,
+        quality and axis.
+
+        Args:
+            value: The new value, such as a mean of several arrays.
+            unit: Its unit, if that differs.
+
+        Examples:
+            >>> spectrum = lab.measure("hall/spec/spectrum")
+            >>> spectrum.with_value(spectrum - spectrum).to_numpy().tolist()
+            [0.0, 0.0, 0.0]
+        """
+        if self.is_array:
+            value = importlib.import_module("numpy").asanyarray(value)
+            if self.axis is not None and len(value) != len(self.axis.value):
+                raise ValueError(
+                    f"the new value of {self.tag} has {len(value)} points, and its axis has "
+                    f"{len(self.axis.value)}; record the array itself"
+                )
+        return replace(self, value=value, unit=self.unit if unit is None else unit)
 
     def __float__(self) -> float:
         return float(self.checked())
@@ -406,6 +432,9 @@ class Ramp:
         return self._via.lab._steer(self.tag, "HOLD", reason)
 
     hold = pause
+
+    def __dir__(self) -> list[str]:
+        return without_older_names(super().__dir__(), "hold")
 
     def resume(self, reason: str = "") -> Any:
         """Resumes the ramp from the device's current reading.

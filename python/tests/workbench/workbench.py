@@ -84,8 +84,18 @@ class Traces(Procedure):
 
 
 class UnrecordedTrace(Procedure):
+    go = Kept(False)
+
     def run(self) -> None:
-        self.record(peak=self.measure(TRACE).to_numpy().max())
+        self.set(VOLTAGE, 1)
+        dark = self.measure(TRACE).to_numpy()
+        self.set(VOLTAGE, 3)
+        trace = self.measure(TRACE).to_numpy()
+        trace -= dark
+        called = self.call(lambda: self.lab.measure(TRACE) - dark)
+        self.until("bench/program/go")
+        self.record(difference=trace)
+        self.record(difference=called)
 
     def cleanup(self) -> None:
         self.set(OUTPUT, False)

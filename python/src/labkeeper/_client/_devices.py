@@ -56,8 +56,8 @@ class TagName(str):
     __hash__ = str.__hash__
 
     def __dir__(self) -> list[str]:
-        # Completion offers the tag's own methods, and not those of a string.
-        return [name for name in dir(type(self)) if not hasattr(str, name)]
+        # Completion offers the tag's own methods, and not those of a string or an older name.
+        return [name for name in dir(type(self)) if not hasattr(str, name) and name != "run"]
 
     def __reduce__(self) -> tuple[Any, ...]:
         # The client cannot be pickled, so another process receives the plain name.

@@ -15,6 +15,7 @@ from typing import Any, Generic, Protocol, TypeVar
 
 from .._access._settings import IDLE_CONNECTIONS_MAX, IDLE_MAX_S, Endpoints, File, Settings
 from .._formats._time import Duration, from_ns
+from .._released_names import without_older_names
 from .._rpc._core import Call, Clock, Nodes
 from .._rpc._session import Session
 from .._rpc._web import GrpcWebCodec, TransportError
@@ -71,6 +72,9 @@ class Shell(Generic[C]):
     def endpoints(self) -> tuple[str, ...]:
         """The known nodes, in the order in which they are tried."""
         return self._session.nodes.order
+
+    def __dir__(self) -> list[str]:
+        return without_older_names(super().__dir__(), "run", "cancel_restore")
 
     def now(self) -> datetime:
         """Returns the site time. It is accurate to two seconds, even if the local clock is wrong.

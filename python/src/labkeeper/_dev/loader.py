@@ -32,6 +32,7 @@ from . import protections
 from .folder import Configured, Device, Folder, Load
 from .report import say
 from .saved_code import saved_digest
+from .used_devices import is_used_by
 
 # A node that starts runs its previous configuration, which may lead to an instrument that the user
 # has just removed or replaced. A driver process therefore waits until its version is enabled. The
@@ -107,6 +108,13 @@ class Loader:
             if program != name:
                 raise _run_in_progress(program, devices[program])
 
+    def _check_is_unused(self, name: str, devices: dict[str, Any]) -> None:
+        """The rows of a run must not come from two versions of a driver."""
+        for program, keys in devices.items():
+            is_used = program != name and is_used_by(self._folder, program, name)
+            if is_used and _deploy.has_begun_run(self._cli, program, keys):
+                raise _run_in_progress(program, keys)
+
     def _apply(self, version: str, text: str, reason: str) -> None:
         self._site_file.write_text(text, "utf-8")
         try:
@@ -160,6 +168,9 @@ class Loader:
             and _deploy.has_begun_run(self._cli, name, active)
         ):
             raise _run_in_progress(name, active)
+        if is_new_code:
+            self._check_is_unused(name, devices)
+
         keys = {
             "segment": device.segment or _site_file.SEGMENT_DEFAULT,
             "driver": "python",

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING
 from .._formats._time import seconds
 from .._programs._base_run import CLEANUP_IN_DOUBT, describe_failure, reject_unexecuted
 from .._programs._journal import POLL_EVERY_S, ProgramLab
-from .._programs._run_state import _CleanupTimeout, _describe, _Stopped
+from .._programs._run_state import _describe, _Stopped, is_failure
 from ._row_positions import RowPositions
 from ._run_commands import RunCommands
 from ._run_steps import RunSteps
@@ -88,7 +88,9 @@ class Run(RowPositions, RunCommands, RunSteps):
             self._leave_journal(self._tasks.main)
         except _Stopped:
             pass
-        except (Exception, SystemExit, _CleanupTimeout) as error:
+        except BaseException as error:
+            if not is_failure(error):
+                raise
             cause, report = describe_failure(error)
             return (
                 cause

@@ -11,6 +11,8 @@ from .._rpc._session import Session
 from .._rpc._web import Refusal, TransportError
 from .._rpc._wire import Message
 from ..errors import Rejected, Unreachable
+from ..tables import Readings
+from ..types import Reading
 from . import _arrays, _tags
 from ._earlier_setpoints import await_earlier_setpoints
 
@@ -82,8 +84,30 @@ def complete(
         yield Sleep(BACKOFF_S)
     readings = _tags.to_readings(globs, found)
     readings._arrays, readings._unsettled = arrays, unsettled
+    if session.open_runs and arrays:
+        readings._axes = yield from _measure_axes(session, readings, until)
     session.setpoints.last_unsettled = unsettled
     return readings[tags] if isinstance(tags, str) and not _tags.is_glob(tags) else readings
+
+
+def _measure_axes(session: Session, readings: Readings, until: float) -> Plan[dict[str, Reading]]:
+    """Returns the axis of each good array that declares one. The history keeps no arrays, so the
+    run must have the axis of this moment.
+    """
+    traces = [readings[tag] for tag in readings._arrays if not readings[tag].is_bad]
+    axis_tags = {trace.tag: trace.x for trace in traces if trace.x}
+    found = {tag: readings[tag] for tag in axis_tags.values() if tag in readings}
+
+    if missing := sorted(set(axis_tags.values()) - found.keys()):
+        until = max(until, session.until())
+        response = yield from _request(session, missing, until)
+        messages = {reading.tag: reading for reading in response.tags}
+        axes = _tags.to_readings(missing, messages)
+        axes._arrays = (yield from _arrays.fetch_measured(session, messages, until)) or {}
+        found |= {tag: axes[tag] for tag in axes._arrays}
+
+    usable = {tag for tag, axis in found.items() if not axis.is_bad and axis.value is not None}
+    return {tag: found[axis] for tag, axis in axis_tags.items() if axis in usable}
 
 
 def _request(session: Session, globs: list[str], until: float) -> Plan[Message]:

@@ -14,9 +14,12 @@ from .._formats._time import Duration, seconds
 from .._rpc._core import ATTEMPT_TIMEOUT_S, SKEW_MIN_S, Emit, OpenStream, Plan, ReadStream
 from .._rpc._session import Session
 from .._rpc._web import Refusal, TransportError
+from ..errors import StillGoing
 from ..types import Reading
 from . import _tags
+from ._earlier_setpoints import await_earlier_setpoints
 from ._hold_timer import HoldTimer, grants_of
+from ._new_poll import CONFIRM_MIN_S, NewPoll
 
 # The highest rate of a watch, so that a short excursion is seen.
 _HZ = 50
@@ -37,6 +40,10 @@ def until(
 ) -> Plan[Reading]:
     """Waits until a tag's value meets all given conditions, and returns the reading at that time.
     Without any, the value must be true.
+
+    It first waits for this client's earlier setpoints, as `measure` does. The condition must then
+    hold for a reading from after that moment. A tag that its device pushes counts with its last
+    value.
 
     Only readings of good quality count. Any other quality, and any interruption of the connection,
     restarts `lasting`. A correction of the site time does not.
@@ -64,9 +71,21 @@ def until(
     deadline = math.inf if timeout is None else session.until(timeout)
     reading: Reading | None = None
     is_met = False
+
+    try:
+        yield from await_earlier_setpoints(
+            session, None if timeout is None else max(seconds(timeout), CONFIRM_MIN_S)
+        )
+    except StillGoing as error:
+        raise TimeoutError(
+            f"did not wait for {tag}, because the earlier setpoint of {error.command.tag} is still "
+            f"{error.command.state}"
+        ) from error
+
     # Unlike the first update of a watch, this reading is never older than a verified setpoint.
     initial, poll_s = yield from _tags.read_with_poll(session, tag)
-    hold, newest, endpoint = HoldTimer(lasting_s, poll_s), _NewestReading(initial), ""
+    hold, newest, endpoint = HoldTimer(lasting_s, poll_s), NewestReading(initial), ""
+    poll = NewPoll()
     with closing(_tags.watch(session, tag, hz=_HZ, idle=True)) as watch:
         step = next(watch)
         # The first reading is always evaluated, even with a timeout of zero.
@@ -80,8 +99,16 @@ def until(
                     is_met = condition.is_met_by(reading)
                     if progress:
                         progress(reading)
+
+                if reading is not None and is_met and not poll.has_arrived:
+                    new = yield from poll.confirm(session, reading, deadline - clock())
+                    if new is not None:
+                        newest.prefer(new)
+                        reading, is_met = new, condition.is_met_by(new)
+
+                counts = is_met and poll.has_arrived
                 if reading is not None and (
-                    yield from _has_lasted(session, endpoint, hold, reading, is_met)
+                    yield from _has_lasted(session, endpoint, hold, reading, counts)
                 ):
                     return reading
                 step = next(watch)
@@ -104,9 +131,10 @@ def until(
             else:
                 step = watch.send(result)
     duration = f" for {seconds(lasting):g} s" if seconds(lasting) else ""
+    doubt = ", but no new one has confirmed it" if is_met and not poll.has_arrived else ""
     raise TimeoutError(
         f"waited {seconds(timeout or 0):g} s for a value {condition}{duration}; the last reading "
-        f"is {reading}"
+        f"is {reading}{doubt}"
     )
 
 
@@ -144,7 +172,7 @@ def _precedes(reading: Reading, other: Reading) -> bool:
     )
 
 
-class _NewestReading:
+class NewestReading:
     """Prefers the initial reading to older ones from the watch. Once the site time is set back, new
     readings have older dates too.
     """
@@ -152,6 +180,10 @@ class _NewestReading:
     def __init__(self, initial: Reading) -> None:
         self._initial, self._is_replaced = initial, False
         self._watched: Reading | None = None
+
+    def prefer(self, reading: Reading) -> None:
+        """Makes a newer reading the initial one."""
+        self._initial, self._is_replaced = reading, False
 
     def update(self, watched: Reading | None, site_time: float) -> Reading | None:
         self._watched = self._watched if watched is None else watched

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import math
+import threading
 import uuid
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -21,11 +22,11 @@ from .._programs._results import to_plain
 from .._programs._run_state import SURELY_RETAINED_S, UNINTERRUPTED_COMMAND_S
 from .._rpc._wire import from_value
 from ..types import Outcome, Wait
-from ._sequence import SequencedRun
+from ._output_claims import Claim, OutputClaims
 from ._step_log import Entry
 
 
-class CommandSteps(SequencedRun):
+class CommandSteps(OutputClaims):
     _interruptible_from = math.inf
     """From this time on, a stop ends the wait for the current command."""
 
@@ -48,7 +49,39 @@ class CommandSteps(SequencedRun):
             _level(wait)
             name = f"{tag} = {json.dumps(plain, ensure_ascii=False)}"
             entry = self._reach("set", name, [tag, plain, unit, to_plain(ramp_per_s)])
-            self._complete(entry, send, wait, partial(self._await_lost_output, tag, plain))
+            if entry.state == "running" and not entry.page:
+                with self._executing(entry):
+                    is_needed = self._prepare_setpoint(tag, value, wait)
+                if not is_needed:
+                    self._journal_end(entry)
+                    self._log.save()
+                    return
+
+            self._complete(entry, send, wait)
+
+    def _prepare_setpoint(self, tag: str, value: Any, wait: Wait) -> bool:
+        """Waits until the run may set an output. Returns whether it must send the command."""
+        claim = self._claim(tag, value)
+        if claim is Claim.SET:
+            self._await_lost_output(tag, to_plain(value))
+        elif claim is Claim.SHARE:
+            self._await_turn()
+            self._await_shared_value(tag, wait)
+        return claim is Claim.SET
+
+    def _await_shared_value(self, tag: str, wait: Wait) -> None:
+        """Follows the other run's command. A second one would supersede it."""
+        setpoint = self._lab.read(tag).setpoint
+        if setpoint and setpoint.state != "verified" and self._command(id=setpoint.command_id):
+            self._follow(partial(self._lab.command, setpoint.command_id, wait=wait, check=True))
+
+    def before_set(self, tag: str, value: Any) -> Outcome | None:
+        """Claims the outputs that the function of `call` sets."""
+        if not self._is_calling or threading.current_thread() is not self._thread:
+            return None
+        if self._claim(tag, value) is Claim.SKIP:
+            return Outcome("", tag, value, "cancelled", _via=self._lab._session.via)
+        return None
 
     def run_action(
         self,
@@ -77,32 +110,26 @@ class CommandSteps(SequencedRun):
         if safe is not None and value != from_value(safe):
             self._await_outputs(self._warn_before_row)
 
-    def _complete(
-        self,
-        entry: Entry,
-        send: Callable[..., Outcome],
-        wait: Wait,
-        prepare: Callable[[], None] | None = None,
-    ) -> Any:
+    def _complete(self, entry: Entry, send: Callable[..., Outcome], wait: Wait) -> Any:
         if entry.state != "running":
             return self._replay(entry)
 
         with self._executing(entry):
-            if prepare and not entry.page:
-                prepare()
-
             call = self._resume(entry, send, wait) if entry.page else self._begin(entry, send)
-            self._interruptible_from = self._lab._monotonic() + UNINTERRUPTED_COMMAND_S
-            try:
-                outcome = retry(call, self._pause)
-            finally:
-                self._interruptible_from = math.inf
+            outcome = self._follow(call)
 
         if wait != "verified" and outcome.state != "verified":
             origin: Origin = "cleanup" if self._log.is_in_cleanup else "once"
             self._commands.add(outcome.id, outcome.tag, origin)
         self._journal_end(entry, outcome.result)
         return outcome.result
+
+    def _follow(self, call: Callable[[], Outcome]) -> Outcome:
+        self._interruptible_from = self._lab._monotonic() + UNINTERRUPTED_COMMAND_S
+        try:
+            return retry(call, self._pause)
+        finally:
+            self._interruptible_from = math.inf
 
     def _begin(self, entry: Entry, send: Callable[..., Outcome]) -> Callable[[], Outcome]:
         self._await_turn()

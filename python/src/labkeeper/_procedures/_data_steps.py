@@ -10,6 +10,7 @@ from __future__ import annotations
 import threading
 import zlib
 from collections.abc import Iterable, Mapping
+from functools import cached_property
 from typing import Any
 
 from .._formats._time import Duration
@@ -17,9 +18,12 @@ from .._programs._run_outputs import Delay
 from .._records._run_data import read_rows
 from .._records._run_table import RunData
 from ..types import Reading
-from ._measurements import Measurement, replayed_readings, rows_needed
+from ._measurements import Axes, Measurement, replayed_readings, rows_needed
+from ._row_comparison import RowComparison
 from ._sequence import SequencedRun
 from ._step_log import Entry, is_too_large
+
+ROW_DIFFERS = "the replay has computed another row than the stored one"
 
 
 class DataSteps(SequencedRun):
@@ -45,11 +49,26 @@ class DataSteps(SequencedRun):
                 readings = self._measure_now(entry, selectors, timeout)
                 self._replayed_time_s = None
             else:
-                readings = replayed_readings(self._replay(entry), self._load_array)
+                readings = replayed_readings(
+                    self._replay(entry), self._load_array, self._table.load
+                )
                 self._note_replayed(readings)
 
             self._measured_step = self._step_number()
             return readings
+
+    @cached_property
+    def _axes(self) -> Axes:
+        return Axes(self._store_large)
+
+    @cached_property
+    def _comparison(self) -> RowComparison:
+        session, id = self._lab._session, self.record.id
+        return RowComparison(
+            lambda row: self._lab._execute(
+                read_rows(session, id, first_row=row, without_arrays=True)
+            )
+        )
 
     def _note_replayed(self, readings: Reading | Mapping[str, Reading]) -> None:
         """Keeps the time and the marks of a measurement, whose row may not be stored yet."""
@@ -64,7 +83,7 @@ class DataSteps(SequencedRun):
     def _measure_now(self, entry: Entry, selectors: str | list[str], timeout: Duration) -> Any:
         with self._executing(entry):
             self._await_turn()
-            measurement = Measurement(self._lab.measure(selectors, timeout=timeout))
+            measurement = Measurement(self._lab.measure(selectors, timeout=timeout), self._axes)
             if is_too_large(measurement.data):
                 raise ValueError(
                     "the readings do not fit into one step; measure fewer tags in each"
@@ -72,7 +91,7 @@ class DataSteps(SequencedRun):
 
         entry.state, entry.data = "done", measurement.data
         self._unrecorded.append((entry, measurement))
-        if not any(each.unrecorded_tag() for _, each in self._unrecorded):
+        if not any(each.unrecorded_tag() for each in self._waiting_measurements()):
             self._journal_measurements()
             self._log.save()
         return measurement.readings()
@@ -88,9 +107,7 @@ class DataSteps(SequencedRun):
     def _load_array(self, row: int, column: str) -> Any:
         session = self._lab._session
         page = self._persist(lambda: read_rows(session, self.record.id, first_row=row, limit=1))
-        array = RunData([(page.page_rows, page.columns)])[column][0]
-        array.flags.writeable = False
-        return array
+        return RunData([(page.page_rows, page.columns)])[column][0]
 
     def must_measure_again(self, timeout: Duration | None) -> bool:
         if threading.current_thread() is not self._thread:
@@ -105,18 +122,32 @@ class DataSteps(SequencedRun):
     def record_row(self, row: Mapping[str, Any]) -> None:
         with self._entering("self.record()"):
             unsettled = self._lab._session.setpoints.take_unsettled()
-            self._row_calls += 1
+            self._row_calls, self._slept_s = self._row_calls + 1, 0.0
             self._rows_check = zlib.crc32(repr(sorted(row, key=str)).encode(), self._rows_check)
 
             # Only a call that has added no row is in the journal.
             entry = self._new_entry("record", "no row", None)
             stored = self._log.expected
-            if stored and stored.check == entry.check:
+            if stored and self._is_expected("record", None):
                 self._log.pass_expected()
                 self._replay(stored)
-            elif not self._is_recorded():
+            elif self._is_recorded():
+                self._compare_row(row)
+            else:
                 with self._executing(entry):
                     self._record_now(entry, row, unsettled)
+
+    def _compare_row(self, row: Mapping[str, Any]) -> None:
+        # After the end of `run`, its replay may pass rows that a stop had prevented.
+        is_continued = not (self._log.stored_cleanup_start or self._failure)
+        if not is_continued or not self._has_rows() or ROW_DIFFERS in self.record.warning:
+            return
+
+        if difference := self._comparison.find_difference(row):
+            self.record.warn(
+                f"{ROW_DIFFERS} ({difference}), so later rows may not continue the earlier ones; "
+                "get the time from self.elapsed(), and other inputs through self.call()"
+            )
 
     def _is_recorded(self) -> bool:
         """Whether an earlier process has passed the current call of `record`."""
@@ -142,12 +173,16 @@ class DataSteps(SequencedRun):
         self._warn_of_doubtful_row(delay)
 
         has_arrays = bool(self._unrecorded)
-        for _, measurement in self._unrecorded:
+        for measurement in self._waiting_measurements():
             measurement.note_row(buffer.row_count, row)
         self._journal_arrays()
 
         self._log.save()
-        position = {"is_cleanup": self._log.is_in_cleanup, "calls": self._row_calls}
+        position = {
+            "is_cleanup": self._log.is_in_cleanup,
+            "calls": self._row_calls,
+            "format": self._log.format,
+        }
         try:
             self._add_row(buffer, cells, position)
         except ValueError as error:

@@ -8,15 +8,31 @@ from typing import Any
 
 from .._formats._time import Duration, seconds
 from .._plans._until import Condition, hold_seconds
+from .._programs._journal import RESULT_BYTES_MAX
 from .._programs._results import decode_result, encode_result
+from .._programs._run_state import Failed
 from .._programs._run_waits import SHORT_SLEEP_S
 from ..types import Value
+from ._replay_table import VALUE_BYTES_MAX
 from ._sequence import SequencedRun
+from ._step_log import FIRST_FORMAT
+
+# The crashes at one place after which a run fails. One or two can have an outside cause.
+CRASHES_MAX = 3
+CRASH_REMEDY = (
+    "run code that can crash, or that holds Python's global lock for more than a second, in "
+    "another process"
+)
+# The key of a result's reference, if the result is in the replay table.
+_STORED = "$stored"
+_POLLING_SLEEP_S = 0.01
 
 
 class OtherSteps(SequencedRun):
-    _is_calling = False
-    """Whether the function of `call` is running."""
+    _has_call_crashed = False
+    """Whether the unfinished call of the journal has crashed too often to be repeated."""
+    _last_position: Any = None
+    """The position of the last stored row when this process began."""
 
     def sleep(self, duration: Duration) -> None:
         wait = seconds(duration)
@@ -40,6 +56,33 @@ class OtherSteps(SequencedRun):
                     step.deadline = self._lab._monotonic() + wait
                 self._await_deadline(step)
             self._journal_end(entry)
+
+    def sleep_plainly(self, duration_s: float, sleep: Callable[[float], None]) -> None:
+        """It is no step, because a library may sleep differently in each process."""
+        if not self._is_between_steps or duration_s <= 0:
+            super().sleep_plainly(duration_s, sleep)
+            return
+
+        has_later_row = self._stored_row_calls(self._last_position) > self._row_calls
+        if self._log.expected or has_later_row:
+            # Such a run may be polling a tag, and must not flood its node.
+            if self._log.format == FIRST_FORMAT:
+                sleep(min(duration_s, _POLLING_SLEEP_S))
+            return
+
+        with self._entering("time.sleep()"):
+            self._check_stop()
+            if self._log.stored_cleanup_start and not self._log.is_in_cleanup:
+                return
+
+            self._slept_s += duration_s
+            self._warn_of_plain_sleep(self._slept_s)
+            if duration_s >= SHORT_SLEEP_S:
+                self._log.save()
+
+            end = self._lab._monotonic() + duration_s
+            while (left := end - self._lab._monotonic()) > 0:
+                self._pause(left)
 
     def until(
         self, tag: str, condition: Condition, lasting: Duration, timeout: Duration | None
@@ -70,12 +113,30 @@ class OtherSteps(SequencedRun):
             if entry.state == "running":
                 with self._executing(entry):
                     self._await_turn()
+                    self._refuse_crashing_call()
                     self._journal_start(entry)
-                    result = json.loads(encode_result(self._call_function(function)))
-                self._journal_end(entry, result)
-                self._log.save()
+                    bytes_max = VALUE_BYTES_MAX if self.has_replay_table else RESULT_BYTES_MAX
+                    text = encode_result(self._call_function(function), bytes_max)
 
-            return decode_result(json.dumps(self._replay(entry)))
+                data = text.encode()
+                is_large = len(data) > RESULT_BYTES_MAX
+                self._journal_end(
+                    entry, {_STORED: self._store_large(data)} if is_large else json.loads(text)
+                )
+                self._log.save()
+                return decode_result(text)
+
+            result = self._replay(entry)
+            if isinstance(result, dict) and result.keys() == {_STORED}:
+                return decode_result(self._table.load(result[_STORED]).decode())
+            return decode_result(json.dumps(result))
+
+    def _refuse_crashing_call(self) -> None:
+        has_crashed, self._has_call_crashed = self._has_call_crashed, False
+        if has_crashed:
+            raise Failed(
+                f"the process has crashed or hung {CRASHES_MAX} times here; {CRASH_REMEDY}"
+            )
 
     def _call_function(self, function: Callable[[], object]) -> object:
         self._is_calling = True

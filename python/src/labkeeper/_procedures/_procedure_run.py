@@ -2,21 +2,27 @@
 
 from __future__ import annotations
 
+import contextlib
 import inspect
+import json
 import threading
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from .._programs._base_run import describe_failure, reject_unexecuted
 from .._programs._journal import ProgramLab
-from .._programs._run_state import Failed, _CleanupTimeout, _Stopped
-from .._rpc._core import Call
+from .._programs._run_state import Failed, _Stopped, is_failure
+from .._records._run_data import read_rows
+from .._rpc._core import Call, OpenStream
 from .._rpc._wire import _types
+from ..errors import LabError
 from ..types import Outcome, Value
 from ._command_steps import CommandSteps
-from ._data_steps import DataSteps
-from ._other_steps import OtherSteps
+from ._inner_runs import InnerRuns
+from ._other_steps import CRASH_REMEDY, CRASHES_MAX, OtherSteps
 from ._progress import Progress
+from ._read_steps import ReadSteps
+from ._step_log import FIRST_FORMAT
 
 if TYPE_CHECKING:
     from ..program import Procedure
@@ -32,6 +38,8 @@ _STEP_OF_CALL = {
     "StartRun": "self.call()",
     "AddNote": "self.call()",
 }
+# The reads that deliver a stream, which the journal cannot hold.
+_STREAMS = {"WatchTags": "self.lab.watch()", "FollowHistory": "self.lab.follow()"}
 
 
 def _check_has_no_parameters(method: Callable[[], object], name: str) -> None:
@@ -44,7 +52,7 @@ def _check_has_no_parameters(method: Callable[[], object], name: str) -> None:
         ) from None
 
 
-class ProcedureRun(CommandSteps, DataSteps, OtherSteps):
+class ProcedureRun(CommandSteps, ReadSteps, OtherSteps, InnerRuns):
     def __init__(self, program: Procedure, lab: ProgramLab, id: str, *, is_resumed: bool) -> None:
         super().__init__(program, lab, id, is_resumed=is_resumed)
         self._procedure = program
@@ -52,6 +60,10 @@ class ProcedureRun(CommandSteps, DataSteps, OtherSteps):
         self._sent_in_call: set[str] = set()
         """The ids of the commands that a function is sending."""
         self.progress = Progress(lab._monotonic, self._is_replaying)
+
+    @property
+    def has_axes(self) -> bool:
+        return self.has_replay_table
 
     def _is_replaying(self) -> bool:
         return self._log.expected is not None or self._has_missed_rows()
@@ -61,21 +73,27 @@ class ProcedureRun(CommandSteps, DataSteps, OtherSteps):
         if self.journal.ending:
             return self.journal.ending
 
+        skips_run = False
         if self._is_resumed:
+            self._read_last_position()
+            notes = self._count_crashes()
+            skips_run = notes.get("skips_run", False)
             if not self.journal.is_complete and not self._failure:
                 self._failure = (
                     f"it cannot be resumed, because {self._describe_incomplete_journal()}"
                 )
-            self._failure = self._prepare_resume(is_procedure=True)
+            self._failure = self._prepare_resume(is_procedure=True, notes=notes)
         elif self._failure or not self._program.running:
             # The run has not begun, so it has nothing to clean up.
             return self._conclude(self._failure, "", is_stopped=True)
 
-        self._cause, report = self._call(self._procedure.run, "run")
+        self._cause, report = ("", "") if skips_run else self._call(self._procedure.run, "run")
         if start := self._log.stored_cleanup_start:
             # The error may have come from outside the steps, so that the replay has not raised it.
             self._cause = start.replay["cause"] or self._cause
 
+        self._check_outputs()
+        self._before_cleanup()
         self._has_left_run = True
         if start:
             self._begin_cleanup()
@@ -90,16 +108,55 @@ class ProcedureRun(CommandSteps, DataSteps, OtherSteps):
         failure = "; ".join(filter(None, [self._failure, *causes]))
         return self._conclude(failure, report + cleanup_report, is_stopped=is_stopped)
 
+    def _read_last_position(self) -> None:
+        """Only a run that records again must have its rows, so they may be out of reach."""
+        if self._has_rows():
+            with contextlib.suppress(LabError):
+                found = self._lab._execute(read_rows(self._lab._session, self.record.id, limit=0))
+                self._last_position = json.loads(found.position or "null")
+
+        if isinstance(self._last_position, dict) and "format" not in self._last_position:
+            self._log.format = FIRST_FORMAT
+
+    def _count_crashes(self) -> dict[str, Any]:
+        """Keeps the run from repeating a crash without end. Returns the notes for this restart."""
+        earlier = [step.replay for step in self.journal.steps if step.kind == "resume"]
+        if any(notes.get("skips_run") for notes in earlier):
+            return {"skips_run": True}
+
+        place = self._log.stored_count
+        notes: dict[str, Any] = {"crashed_at": place} if self._program._hello.follows_crash else {}
+        if sum(each.get("crashed_at") == place for each in (*earlier, notes)) < CRASHES_MAX:
+            return notes
+
+        # A crash during a wait or a command is not caused by the run's code.
+        last = self._log.last_stored_page
+        if last and last.state == "running":
+            self._has_call_crashed = last.kind == "call"
+            return notes
+
+        # A replay would reach the same code, so only the cleanup is called.
+        self._fail(
+            f"the process has crashed or hung {CRASHES_MAX} times after step {place}; "
+            f"{CRASH_REMEDY}"
+        )
+        return notes | {"skips_run": True}
+
     def _call(self, method: Callable[[], object], name: str) -> tuple[str, str]:
         """Returns the description and the traceback of the method's exception, if any."""
         failure = "", ""
-        self._is_between_steps = True
         try:
             _check_has_no_parameters(method, name)
+            if not self._has_left_run and not self._is_ending_early():
+                self.hold_declared_outputs()
+
+            self._is_between_steps = True
             reject_unexecuted(method(), name)
         except _Stopped:
             pass
-        except (Exception, SystemExit, _CleanupTimeout) as error:
+        except BaseException as error:
+            if not is_failure(error):
+                raise
             failure = describe_failure(error)
         finally:
             self._is_between_steps = False
@@ -134,13 +191,23 @@ class ProcedureRun(CommandSteps, DataSteps, OtherSteps):
         method = call.method.partition("/")[2]
         # Another thread may also belong to an action, so it is refused only during a replay.
         is_checked = threading.current_thread() is self._thread or self._log.expected is not None
-        if is_checked and self._is_between_steps and method in _STEP_OF_CALL:
+        is_refused = method in _STEP_OF_CALL and not (
+            # This is `lab.until`, which confirms a polled value. That may be repeated.
+            method == "MeasureTags" and not isinstance(call, OpenStream)
+        )
+        if is_checked and self._is_between_steps and is_refused:
             raise Failed(
                 f"self.lab cannot call {method} outside a step, because a replay would repeat it; "
                 f"use {_STEP_OF_CALL[method]}"
             )
 
-        if method == "GetCommand" and self._lab._monotonic() >= self._interruptible_from:
+        is_in_thread = threading.current_thread() is self._thread
+        if is_in_thread and self._is_between_steps and method in _STREAMS:
+            if self._log.format != FIRST_FORMAT:
+                self.warn_of_live_read(_STREAMS[method])
+        elif is_in_thread and method == "GetRunRecord":
+            self._interrupt_wait_for(_types(call.method)[0].FromString(call.request).id)
+        elif method == "GetCommand" and self._lab._monotonic() >= self._interruptible_from:
             self._check_deadline()
         elif method in ("SetSetpoint", "RunAction", "SteerRamp", "CancelCommand"):
             request = _types(call.method)[0].FromString(call.request)

@@ -12,16 +12,25 @@ import contextlib
 import json
 import sys
 import threading
-import zlib
+from abc import abstractmethod
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
 from .._programs._base_run import STEP_ATTRIBUTE, BaseRun
-from .._programs._journal import MESSAGE_BYTES_MAX, NAME_BYTES_MAX, ProgramLab, Step, truncate
+from .._programs._journal import (
+    LEVEL_WITH_OUTPUTS,
+    MESSAGE_BYTES_MAX,
+    NAME_BYTES_MAX,
+    ProgramLab,
+    Step,
+    truncate,
+)
 from .._programs._results import decode_error, decode_outcome, encode_error, encode_outcome
-from .._programs._run_state import DIVERGED, _CleanupTimeout, _describe, _Stopped
+from .._programs._run_state import DIVERGED, _CleanupTimeout, _describe, _Stopped, is_failure
 from ..errors import LabError
+from ._checks import check_of, is_same_call
 from ._measurements import Measurement
+from ._replay_table import Reference, ReplayTable
 from ._step_log import Entry, StepLog
 
 if TYPE_CHECKING:
@@ -29,6 +38,10 @@ if TYPE_CHECKING:
 
 # A longer result is not shown in the list of steps. The first steps then take at most 2 MB.
 _SHOWN_BYTES_MAX = 2_000
+# These steps change nothing, so they can wait for the row that has a measurement's arrays.
+_READING_KINDS = ("measure", "read")
+# The most steps and the most bytes of arrays that wait for a row. A crash repeats those steps.
+_WAITING_MAX, _WAITING_BYTES_MAX = 100, 64 << 20
 
 
 def shown(result: object) -> str:
@@ -61,8 +74,41 @@ class SequencedRun(BaseRun):
         """The calls of `record` in the current sequence."""
         self._rows_check = 0
         """A checksum of those calls since the last step."""
-        self._unrecorded: list[tuple[Entry, Measurement]] = []
-        """The measurements that are journaled with the row that has their arrays."""
+        self._unrecorded: list[tuple[Entry, Measurement | None]] = []
+        """The measurements that are journaled with the row that has their arrays, and the reads
+        after them.
+        """
+        self._slept_s = 0.0
+        """The duration of the plain sleeps since the last step or row."""
+        self._is_calling = False
+        """Whether the function of `call` is running."""
+        self._table = ReplayTable(lab._session, self.record.id, self.journal.attempt, self._persist)
+        self._has_lost_table = False
+
+    @property
+    def has_replay_table(self) -> bool:
+        return self._has_rows() and self.journal.feature_level >= LEVEL_WITH_OUTPUTS
+
+    def _store_large(self, data: bytes) -> Reference:
+        try:
+            return self._table.add(data)
+        except LabError as error:
+            self._lose_table(error)
+            return [0, 0]
+
+    def _before_journal_write(self, step: Step) -> None:
+        super()._before_journal_write(step)
+
+        # The run's parameters are journaled before the table exists.
+        if step.is_page and not self._has_lost_table:
+            try:
+                self._table.flush()
+            except LabError as error:
+                self._lose_table(error)
+
+    def _lose_table(self, error: LabError) -> None:
+        self._has_lost_table = True
+        self._fail(f"the arrays that a replay needs cannot be stored: {error}")
 
     @contextlib.contextmanager
     def _entering(self, method: str) -> Iterator[None]:
@@ -94,29 +140,47 @@ class SequencedRun(BaseRun):
             return
 
         self._journal_measurements()
+        self._before_cleanup()
         self._log.begin_cleanup(truncate(self._cause, MESSAGE_BYTES_MAX))
         self._row_calls = self._rows_check = 0
+
+    @abstractmethod
+    def _before_cleanup(self) -> None:
+        """Is called when `run` has ended or is being stopped, possibly more than once."""
 
     def _journal_measurements(self) -> None:
         unrecorded, self._unrecorded = self._unrecorded, []
         for entry, measurement in unrecorded:
-            self._log.put(entry, shown=shown(measurement.shown()))
+            if measurement and self.has_replay_table:
+                measurement.store_unrecorded(self._store_large)
+            self._log.put(entry, shown=shown(measurement and measurement.shown()))
+
+    def _waiting_measurements(self) -> list[Measurement]:
+        return [measurement for _, measurement in self._unrecorded if measurement]
+
+    def _is_waiting_too_long(self) -> bool:
+        size = sum(measurement.size for measurement in self._waiting_measurements())
+        return len(self._unrecorded) >= _WAITING_MAX or size >= _WAITING_BYTES_MAX
 
     def _new_entry(self, kind: str, name: str, identity: object) -> Entry:
-        check = zlib.crc32(json.dumps([kind, identity], sort_keys=True).encode(), self._rows_check)
-        return Entry(check, kind=kind, name=name)
+        return Entry(check_of([kind, identity], self._rows_check), kind=kind, name=name)
+
+    def _is_expected(self, kind: str, identity: object) -> bool:
+        stored = self._log.expected
+        return stored is not None and is_same_call(stored.check, [kind, identity], self._rows_check)
 
     def _reach(self, kind: str, name: str, identity: object) -> Entry:
         """Returns the journal's next step, or a new one. A replay must repeat `identity`."""
         new = self._new_entry(kind, name, identity)
+        is_expected = self._is_expected(kind, identity)
         self.activity = f"{kind} {name}"
-        self._rows_check = 0
+        self._rows_check, self._slept_s = 0, 0.0
 
-        if kind != "measure":
+        if kind not in _READING_KINDS or (self.has_replay_table and self._is_waiting_too_long()):
             self._journal_arrays()
 
         stored = self._log.expected
-        if stored and stored.check == new.check:
+        if stored and is_expected:
             self._log.pass_expected()
             return stored
 
@@ -133,23 +197,24 @@ class SequencedRun(BaseRun):
         """Whether an earlier process has stored a row that the replay has not reached."""
         return self._stored_row_calls() > self._row_calls
 
-    def _stored_row_calls(self) -> int:
+    def _stored_row_calls(self, position: Any = None) -> int:
         """Returns this sequence's calls of `record`, up to the last row of an earlier process."""
-        position = self._stored_position
+        position = self._stored_position or position
         # A `Program` stores a list.
         if isinstance(position, dict) and position["is_cleanup"] == self._log.is_in_cleanup:
             return int(position["calls"])
         return 0
 
     def _journal_arrays(self) -> None:
-        """Journals the waiting measurements. Fails the run if one has an array in no row."""
-        tags = [measurement.unrecorded_tag() for _, measurement in self._unrecorded]
+        """Journals the waiting measurements. Fails the run if one's array is stored nowhere."""
+        measurements = self._waiting_measurements()
         self._journal_measurements()
+
+        tags = [measurement.unrecorded_tag() for measurement in measurements]
         if tag := next(filter(None, tags), ""):
             self._fail(
                 f"the array of {tag} was not recorded, so a replay could not return it; pass its "
-                "reading to the next self.record(), or keep only a number, as in "
-                "self.call(lambda: self.lab.measure(tag).to_numpy().max())"
+                "reading to the next self.record(), or run `labkeeper cluster level raise`"
             )
             self._check_stop()
 
@@ -169,7 +234,8 @@ class SequencedRun(BaseRun):
             place += " of the cleanup"
         self._fail(
             f"{DIVERGED}: {place} is {found}, but the journal has {expected}, or other rows before "
-            "it; get the time, random numbers and other inputs through self.call()"
+            "it; get the time from self.elapsed(), and random numbers and other inputs through "
+            "self.call()"
         )
 
     @contextlib.contextmanager
@@ -183,11 +249,12 @@ class SequencedRun(BaseRun):
                 self._log.put(entry)
                 self._log.save()
             raise
-        except (Exception, SystemExit) as error:
-            self._journal_error(entry, error)
+        except BaseException as error:
+            if is_failure(error):
+                self._journal_error(entry, error)
             raise
 
-    def _journal_error(self, entry: Entry, error: Exception | SystemExit) -> None:
+    def _journal_error(self, entry: Entry, error: BaseException) -> None:
         vars(error).setdefault(STEP_ATTRIBUTE, truncate(self.activity, NAME_BYTES_MAX))
         entry.state = "failed"
         if isinstance(error, SystemExit):

@@ -26,6 +26,8 @@ LISTED_STEPS_MAX = 1_000
 # then still fits into the 32 KiB of a step's replay data.
 _PAGE_BYTES_MAX = 12 << 10
 _RUN, _CLEANUP = "run", "cleanup"
+# The rules of a run. Under the first, reads are no steps, and a run holds no outputs.
+FIRST_FORMAT, FORMAT = 1, 2
 
 
 @dataclass(eq=False)
@@ -95,6 +97,11 @@ class StepLog:
             (step for step in journal.steps if step.replay.get(_CLEANUP)), None
         )
         """The step with which an earlier process has begun the cleanup."""
+        pages = [step for step in journal.steps if step.is_page]
+        self.last_stored_page = pages[-1] if pages else None
+        self.stored_count = sum(page.replay["count"] for page in pages)
+        """The steps of earlier processes, in both sequences."""
+        self.format: int = pages[0].replay.get("format", FIRST_FORMAT) if pages else FORMAT
         self._begin_sequence(_RUN)
 
     def _begin_sequence(self, sequence: str) -> None:
@@ -184,7 +191,8 @@ class StepLog:
             return page
 
         self._seal()
-        self._page = Page(Step("", "", replay={"of": self._sequence, "first": self.count}))
+        replay = {"of": self._sequence, "first": self.count, "format": self.format}
+        self._page = Page(Step("", "", replay=replay))
         return self._page
 
     def _seal(self) -> None:

@@ -6,7 +6,8 @@ import json
 import sys
 import traceback
 from abc import abstractmethod
-from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from .._formats._time import Duration
@@ -24,6 +25,8 @@ if TYPE_CHECKING:
 # After this many processes have failed to finish a stop, the run is failed before the next replay,
 # which may crash again.
 _STOP_ATTEMPTS_MAX = 2
+# A restart repeats the plain sleep in progress. A shorter one adds as much as a slow restart.
+_PLAIN_SLEEP_MAX_S = 60.0
 _RESUMED, _RESUMED_TO_STOP = "resumed", "resumed to stop"
 CLEANUP_IN_DOUBT = (
     "it was stopped during a restart or takeover, so its cleanup may be incomplete; check its "
@@ -62,6 +65,11 @@ class BaseRun(RunRows, RunWaits):
         self.last_start = id
         """The id of the latest `running = true` command that this run fulfils."""
 
+    @property
+    def has_axes(self) -> bool:
+        """Whether the run's measurements of arrays include their axes."""
+        return False
+
     @abstractmethod
     def execute(self) -> tuple[str, str]:
         """Executes the run, and stores its end. Returns its final state and message."""
@@ -89,6 +97,26 @@ class BaseRun(RunRows, RunWaits):
     def measure_or_replay(self, tags: str | list[str], measure: Measurer) -> Any:
         """Returns the result of a call of `lab.measure`."""
         return measure(tags)
+
+    def read_or_replay(self, method: str, read: partial[Any]) -> Any:
+        """Returns the result of a call of the client that changes nothing."""
+        return read()
+
+    def before_set(self, tag: str, value: Any) -> Outcome | None:
+        """Is called before `lab.set`. A result replaces the command."""
+        return None
+
+    def sleep_plainly(self, duration_s: float, sleep: Callable[[float], None]) -> None:
+        """Executes a call of `time.sleep` in the thread of the run."""
+        self._warn_of_plain_sleep(duration_s)
+        sleep(duration_s)
+
+    def _warn_of_plain_sleep(self, duration_s: float) -> None:
+        if duration_s > _PLAIN_SLEEP_MAX_S:
+            self.record.warn_once(
+                "time.sleep() waits for more than a minute, and would start again after a restart; "
+                "use self.sleep() or self.until()"
+            )
 
     def _conclude(self, failure: str, report: str, *, is_stopped: bool) -> tuple[str, str]:
         state = "failed" if failure else "stopped" if is_stopped else "done"
@@ -162,9 +190,9 @@ class BaseRun(RunRows, RunWaits):
             "",
         )
 
-    def _prepare_resume(self, *, is_procedure: bool) -> str:
+    def _prepare_resume(self, *, is_procedure: bool, notes: Mapping[str, Any] = {}) -> str:
         """Decides whether the replay must end in a stop. Returns the cause if the run fails in any
-        case.
+        case. `notes` are stored for later processes.
         """
         self._wait_after_outage()
         journal, failure = self.journal, self._failure
@@ -194,7 +222,7 @@ class BaseRun(RunRows, RunWaits):
                 name,
                 "done",
                 code_change and json.dumps(code_change),
-                {"node": self._own_node()},
+                {"node": self._own_node(), **notes},
             )
         )
         if is_stopping:

@@ -10,19 +10,20 @@ import os
 import threading
 import time
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field
-from functools import partial
+from dataclasses import dataclass, field, replace
+from functools import partial, wraps
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, cast
 
 from .._client._sync import Lab, _Connection
 from .._formats._time import Duration
 from .._plans._hold_timer import Grant, HoldTimer, grants_of
+from .._plans._new_poll import NewPoll
 from .._plans._set_and_measure import raise_after_write
 from .._plans._tags import read_with_poll
 from .._rpc._core import Call, OpenStream, Plan
 from .._rpc._wire import Message, pb
 from ..errors import InDoubt, LabError, Rejected, StillGoing, Unreachable
-from ..types import Outcome
+from ..types import Outcome, Reading
 
 if TYPE_CHECKING:
     from .._client._typing import Measure, SetAndMeasure
@@ -38,6 +39,17 @@ STALE_WRITER = "LAB3070"
 # A node of version 0.2 does not know the service, and a site below feature level 3 rejects a
 # journal.
 _UNKNOWN_CALL, _LEVEL_NEEDED = "LAB5001", "LAB4015"
+# A current node gives a malformed request the same code.
+_BAD_REQUEST = _UNKNOWN_CALL
+# The feature level from which the site knows the outputs of runs, and has replay tables.
+LEVEL_WITH_OUTPUTS = 6
+# The methods of `Lab` that return one result, and change nothing.
+_READS = (
+    *("get", "read", "read_all", "array", "until", "now", "history", "alarms", "holders", "notes"),
+    *("command", "presets", "preset", "compare_preset", "restores", "wait_for_restore"),
+    *("get_run", "wait_run", "runs", "run_queue", "run_settings", "run_journal", "program_run"),
+    *("load_run", "screens", "screen", "screen_revisions"),
+)
 # A wait of more than 100 years has no meaningful deadline, and must still fit into 64 bits.
 _WAIT_MS_MAX = 100 * 365 * 86_400_000
 # Two readings of the site time that differ by more than this have a correction between them. The
@@ -62,6 +74,18 @@ class ProgramLab(Lab):
     """Called in place of each measurement, with its tags and the function that measures."""
     on_measured: Callable[[Duration | None], bool] | None = None
     """Called after each measurement, with its timeout. Returns whether it must be repeated."""
+    on_read: Callable[[str, partial[Any]], Any] | None = None
+    """Called in place of each other read, with the method's name and the call."""
+    on_set: Callable[[str, Any], Outcome | None] | None = None
+    """Called before each setpoint, with its tag and value. A result replaces the command."""
+
+    @wraps(Lab.set)
+    def _set_if_allowed(self, tag: str, value: Any, **keywords: Any) -> Outcome:
+        replacement = self.on_set(str(tag), value) if self.on_set else None
+        return replacement or super().set(tag, value, **keywords)
+
+    if not TYPE_CHECKING:
+        set = _set_if_allowed
 
     def _measure_or_replay(self, tags: Iterable[str], *, timeout: Duration | None = None) -> Any:
         selectors = tags if isinstance(tags, str) else list(tags)
@@ -77,7 +101,20 @@ class ProgramLab(Lab):
                     raise
             else:
                 if not self._must_measure_again(timeout):
-                    return readings
+                    return self._with_changed_outputs(readings)
+
+    def _with_changed_outputs(self, readings: Any) -> Any:
+        """Marks a measurement for which another client had changed an output of the run."""
+        setpoints = self._session.setpoints
+        if not setpoints.changed:
+            return readings
+
+        marks = tuple(sorted({*setpoints.last_unsettled, *setpoints.changed}))
+        setpoints.last_unsettled = marks
+        if isinstance(readings, Reading):
+            return replace(readings, unsettled=marks)
+        readings._unsettled = marks
+        return readings
 
     measure = cast("Measure", _measure_or_replay)
 
@@ -117,6 +154,9 @@ class ProgramLab(Lab):
 
     def _pause_between_polls(self, seconds_max: float) -> None:
         self._pause(seconds_max)
+
+    def _new_poll(self) -> NewPoll:
+        return NewPoll()
 
     def _hold_timer(self, lasting_s: float, tag: str) -> HoldTimer:
         return HoldTimer(
@@ -160,6 +200,21 @@ class ProgramLab(Lab):
 
     def _exchange(self, step: Call) -> tuple[list[bytes], float | None]:
         return super()._request(step)
+
+
+def _with_read_hook(name: str) -> Callable[..., Any]:
+    plain = getattr(Lab, name)
+
+    @wraps(plain)
+    def method(lab: ProgramLab, /, *arguments: Any, **keywords: Any) -> Any:
+        read = partial(plain.__get__(lab), *arguments, **keywords)
+        return lab.on_read(name, read) if lab.on_read else read()
+
+    return method
+
+
+for _name in _READS:
+    setattr(ProgramLab, _name, _with_read_hook(_name))
 
 
 def exit_process(reason: str) -> NoReturn:
@@ -272,7 +327,9 @@ class Journal:
         self.is_stored = self.is_full = self.is_suspended = False
         self.has_step_paused = False
         """Whether a step has waited for a user, and the run's warning does not say so yet."""
-        self.written_at = lab._monotonic()
+        self.written_at = self.started_at = lab._monotonic()
+        self.feature_level = 0
+        """The site's level when this process took the run. It is 0 at a node before version 0.6."""
         try:
             stored = self._read(device=device, limit=1, linearizable=True).run
             if is_resumed and stored.id != run:
@@ -298,6 +355,8 @@ class Journal:
             before, offset = offset, self._clock_offset(self._append())
             if abs(offset - before) < _TIME_STEP_MIN_S:
                 break
+        self.feature_level = opened.feature_level
+        self.started_at = opened.run.started_unix_ns / 1e9 + offset
         self._count = len(self.steps)
         self.holds = next((step for step in self.steps if step.kind == "hold"), self.holds)
 
@@ -351,10 +410,25 @@ class Journal:
         self.is_suspended = status.suspended
         return status
 
+    def read_local_status(self) -> Message:
+        """Like `read_status`, without a request to the leader."""
+        return self._read(device=self._identity["device"], limit=1)
+
     def read_lost_outputs(self) -> dict[str, Message]:
         """Returns the outputs that have left their setpoints unforced, with their safe values."""
-        status = self._read(device=self._identity["device"], limit=1)
-        return dict(status.lost_outputs)
+        return dict(self.read_local_status().lost_outputs)
+
+    def claim(self, **claim: Any) -> Message:
+        """Sends an `OutputClaim`, and returns its `ClaimResult`."""
+        with self._lock:
+            try:
+                return self._append(claim=claim).claim
+            except Rejected as error:
+                if error.code != _BAD_REQUEST:
+                    exit_process(f"the program cannot write its run journal: {error}")
+
+        # The command for a malformed tag fails with a better message.
+        return pb.ClaimResult(state="held")
 
     def pause_if_forced(self) -> None:
         with self._lock:

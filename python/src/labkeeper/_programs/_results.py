@@ -24,7 +24,7 @@ from ._journal import RESULT_BYTES_MAX
 _ERROR_BYTES_MAX = 4_000
 # The keys that mark readings in a step's result, and the plain fields of a stored reading with
 # their defaults.
-_READING, _READINGS = "$reading", "$readings"
+_READING, _READINGS, _COMPLEX = "$reading", "$readings", "$complex"
 _READING_FIELDS: dict[str, Any] = {
     **dict.fromkeys(
         ("tag", "unit", "quality", "owner", "why", "type", "access", "x", "number_format"), ""
@@ -58,13 +58,15 @@ def _to_json(value: Any) -> Any:
         return {_READING: encode_reading(value)}
     if isinstance(value, Readings):
         return {_READINGS: [encode_reading(reading) for reading in value.values()]}
+    if isinstance(value, complex):
+        return {_COMPLEX: [value.real, value.imag]}
     if hasattr(value, "tolist"):
         reject_times(value)
         return value.tolist()
     raise TypeError(f"it contains a {type(value).__name__}")
 
 
-def encode_result(value: object) -> str:
+def encode_result(value: object, bytes_max: int = RESULT_BYTES_MAX) -> str:
     """Returns the JSON of a step's result. NumPy values become numbers and lists."""
     try:
         text = json.dumps(value, default=_to_json, ensure_ascii=False)
@@ -72,9 +74,9 @@ def encode_result(value: object) -> str:
     except (TypeError, ValueError) as error:
         remedy = "return numbers, texts, readings, lists and dicts"
         raise TypeError(f"the step's result cannot be stored as JSON: {error}; {remedy}") from None
-    if size > RESULT_BYTES_MAX:
+    if size > bytes_max:
         raise ValueError(
-            f"the step's result has {size} bytes of JSON, more than {RESULT_BYTES_MAX}; write it "
+            f"the step's result has {size} bytes of JSON, more than {bytes_max}; write it "
             "to a file, and return its name"
         )
     return text
@@ -84,6 +86,8 @@ def decode_result(text: str) -> Any:
     """Reverses `encode_result`. The readings of several tags become a dict."""
 
     def restore(item: dict[str, Any]) -> Any:
+        if item.keys() == {_COMPLEX}:
+            return complex(*item[_COMPLEX])
         if item.keys() == {_READINGS}:
             return {record["tag"]: decode_reading(record) for record in item[_READINGS]}
         return decode_reading(item[_READING]) if item.keys() == {_READING} else item
@@ -140,21 +144,21 @@ def _type_name(kind: type) -> str:
     return f"{module}.{kind.__qualname__}"
 
 
-def _subclasses(kind: type[Exception]) -> Iterator[type[Exception]]:
+def _subclasses(kind: type[BaseException]) -> Iterator[type[BaseException]]:
     yield kind
     # A class that is defined inside `run` exists once per run, and the newest one comes last.
     for subclass in reversed(kind.__subclasses__()):
         yield from _subclasses(subclass)
 
 
-def encode_error(error: Exception) -> dict[str, Any]:
+def encode_error(error: BaseException) -> dict[str, Any]:
     """Returns an exception's type, and those of its arguments and attributes that JSON can hold."""
     attributes = {name: value for name, value in vars(error).items() if _is_json(value)}
     return {
         "types": [
             _type_name(kind)
             for kind in type(error).__mro__
-            if issubclass(kind, Exception) and kind is not Exception
+            if issubclass(kind, BaseException) and kind not in (Exception, BaseException)
         ][:8],
         "args": error.args if _is_json(error.args) else [str(error)[:300]],
         "attributes": attributes
@@ -163,12 +167,12 @@ def encode_error(error: Exception) -> dict[str, Any]:
     }
 
 
-def decode_error(record: dict[str, Any]) -> Exception:
+def decode_error(record: dict[str, Any]) -> Any:
     """Rebuilds an exception without calling its constructor. If this process cannot build its
     class, the nearest base class is used.
     """
-    known = {_type_name(kind): kind for kind in reversed(list(_subclasses(Exception)))}
-    error = Exception()
+    known = {_type_name(kind): kind for kind in reversed(list(_subclasses(BaseException)))}
+    error: BaseException = Exception()
     for kind in [known[name] for name in record["types"] if name in known]:
         with contextlib.suppress(TypeError):
             error = kind.__new__(kind, *record["args"])

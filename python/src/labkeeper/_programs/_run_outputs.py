@@ -12,8 +12,9 @@ from abc import abstractmethod
 from collections.abc import Callable
 
 from .._formats._time import Duration, seconds
+from .._rpc._wire import Message
 from ..errors import Unreachable
-from ._journal import POLL_EVERY_S
+from ._journal import LEVEL_WITH_OUTPUTS, POLL_EVERY_S
 from ._run_state import RunState
 
 # How long a run waits for an output that does not respond. It outlasts a takeover or a restart of
@@ -44,6 +45,7 @@ class RunOutputs(RunState):
         """
         delay = Delay.NONE
         if not self._relies_on_outputs():
+            self._lab._session.setpoints.changed = ()
             return delay
 
         silence_max_s = _SILENCE_MAX_S if timeout is None else seconds(timeout)
@@ -89,6 +91,7 @@ class RunOutputs(RunState):
             if not is_only_silent:
                 silent_since = self._lab._monotonic()
 
+        self._note_changed_outputs(status)
         is_reasserted = self._note_reassertion(status.reassertion_index)
         if is_reasserted and needs_outputs and delay is not Delay.PAUSED:
             delay = Delay.REASSERTED
@@ -98,6 +101,20 @@ class RunOutputs(RunState):
             self._check_stop()
         self._outputs_checked_at = self._lab._monotonic()
         return delay
+
+    def _check_outputs(self) -> None:
+        if self.has_site_outputs and self._relies_on_outputs():
+            self._note_changed_outputs(self.journal.read_local_status())
+
+    @property
+    def has_site_outputs(self) -> bool:
+        """Whether the site knows which outputs this run holds, and their values."""
+        return bool(self.record.id) and self.journal.feature_level >= LEVEL_WITH_OUTPUTS
+
+    def _note_changed_outputs(self, status: Message) -> None:
+        self._lab._session.setpoints.changed = tuple(sorted(status.changed_outputs))
+        for tag, change in sorted(status.changed_outputs.items()):
+            self.record.warn_once(f"another client changed {tag} during the run", f" ({change})")
 
     def _note_reassertion(self, index: int) -> bool:
         """Returns whether it is new. A whole outage can pass during one long measurement."""

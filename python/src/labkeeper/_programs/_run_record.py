@@ -29,13 +29,16 @@ class ProgramRecord:
         self.id = record.id if record else 0
         self.parameters = record.parameters if record else {}
         """The parameters that the user has given, or that an earlier process has reported."""
-        self._warning = record.warning if record else ""
+        self.warning = record.warning if record else ""
 
     def store_start(self, parameters: Mapping[str, Value]) -> None:
         if not self.id:
             return
         if parameters.keys() - self.parameters.keys():
             self._report(parameters=parameters_to_wire(parameters))
+        self.store_settings()
+
+    def store_settings(self) -> None:
         self._store("the settings", store_settings(self._lab._session, self.id))
 
     def store_end(self, program: str, traceback: str, rows: int, counts: RowCounts) -> None:
@@ -46,7 +49,7 @@ class ProgramRecord:
             self._report(rows=rows)
 
         # An earlier process may have died between this warning and the end of the journal.
-        if counts.describe() not in self._warning:
+        if counts.describe() not in self.warning:
             self.warn(counts.describe())
 
     def _store(self, what: str, plan: Plan[None]) -> None:
@@ -64,7 +67,13 @@ class ProgramRecord:
                 self.warn(f"the parameters are only in the steps: {error}")
 
     def warn(self, text: str) -> None:
-        self._warning = truncate(
-            f"{self._warning}; {text}" if self._warning else text, MESSAGE_BYTES_MAX
+        self.warning = truncate(
+            f"{self.warning}; {text}" if self.warning else text, MESSAGE_BYTES_MAX
         )
-        self._report(warning=self._warning)
+        if self.id:
+            self._report(warning=self.warning)
+
+    def warn_once(self, subject: str, text: str = "") -> None:
+        """Warns of a subject that may come up at each step. It is the warning's start."""
+        if subject not in self.warning:
+            self.warn(subject + text)

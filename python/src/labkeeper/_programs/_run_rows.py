@@ -15,7 +15,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from .._formats._time import Duration
-from .._records._row_buffer import Cell, RowBatch, RowBuffer, to_cells
+from .._records._row_buffer import Cell, RowBatch, RowBuffer, mark_unsettled, to_cells
 from .._records._row_marks import RowCounts, check_on_bad_reading
 from .._records._run_data import append_rows, count_stored_rows, read_column, read_rows
 from .._records._run_recording import SEND_EVERY_S
@@ -87,6 +87,9 @@ class RunRows(RunOutputs):
             self._warn_before_row("a takeover may have interrupted an output")
 
     def _add_row(self, buffer: RowBuffer, cells: dict[str, Cell], position: object) -> None:
+        # The outputs were checked after the values had been converted.
+        mark_unsettled(cells, self._lab._session.setpoints.changed)
+
         with self._rows_lock:
             for name in buffer.columns_to_read(cells):
                 read = partial(read_column, self._lab._session, self.record.id, name)

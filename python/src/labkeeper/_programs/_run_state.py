@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import math
+import threading
 from abc import ABC, abstractmethod
 from datetime import timedelta
 from functools import partial
@@ -13,7 +14,8 @@ from .._client._shell import TIMEOUT_DEFAULT_S
 from .._formats._time import is_duration, seconds
 from .._plans._commands import GRACE_S, UNKNOWN_COMMAND
 from .._rpc import _legacy_text
-from ..driver._declarations._class import members
+from ..driver._declarations._class import Kept, members
+from ..driver._links._link import DeviceError
 from ..errors import LabError, Rejected
 from ..types import Outcome, Value
 from ._journal import MESSAGE_BYTES_MAX, NAME_BYTES_MAX, Journal, ProgramLab, Step, retry, truncate
@@ -51,6 +53,21 @@ class _CleanupTimeout(BaseException):
     """The cleanup after a stop has taken too long. Like `_Stopped`, it is not caught by
     `except Exception`.
     """
+
+
+class Abandoned(BaseException):
+    """The test bench ends a simulated process. No cleanup follows."""
+
+
+def is_failure(error: BaseException) -> bool:
+    """Whether an exception fails the run. That includes `asyncio.CancelledError` and `SystemExit`.
+    Ctrl-C reaches a run only on the test bench, where it must end the test.
+    """
+    is_ctrl_c = (
+        isinstance(error, KeyboardInterrupt)
+        and threading.current_thread() is threading.main_thread()
+    )
+    return not is_ctrl_c and not isinstance(error, _Stopped | Abandoned)
 
 
 def _describe(error: BaseException) -> str:
@@ -93,6 +110,8 @@ class RunState(ABC):
         """The forced output for which the run is paused."""
         self.unconfirmed_output = ""
         """The output for whose device or owner a measurement waits."""
+        self.awaited_output = ""
+        """The output for which the run waits, and the run that needs it."""
         self._outputs_checked_at = -math.inf
         self._seen_reassertions: dict[int, int] = {}
         """The latest `reassertion_index`, by thread. Each thread has its own measurement."""
@@ -124,6 +143,13 @@ class RunState(ABC):
             text = self._kept.get(name)
             if member.keys.get("duration") and isinstance(text, str) and not is_duration(text):
                 self._fail(f"{name} is {text!r}, which is not a duration such as 90s or 1.5h")
+
+            # The site knows a list or an `Enum` only as a text.
+            if isinstance(member, Kept) and name in self._kept:
+                try:
+                    member._typed(self._kept[name])
+                except DeviceError as error:
+                    self._fail(str(error))
 
     def _check_commands(self) -> list[OpenCommand]:
         """Fails the run if a command has failed unseen. Returns the commands that have not
@@ -199,7 +225,12 @@ class RunState(ABC):
     def _check_waiting(self) -> None:
         if self._commands.is_due():
             self._check_commands()
+            self._check_outputs()
         self._check_deadline()
+
+    @abstractmethod
+    def _check_outputs(self) -> None:
+        """Warns if another client has changed an output of the run."""
 
     def _check_deadline(self) -> None:
         self._check_stop()

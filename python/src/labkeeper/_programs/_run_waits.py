@@ -8,7 +8,10 @@ from functools import partial
 from typing import Any
 
 from .._formats._time import Duration
-from .._plans._until import Condition, hold_seconds
+from .._plans._earlier_setpoints import await_earlier_setpoints
+from .._plans._new_poll import CONFIRM_MIN_S
+from .._plans._until import Condition, NewestReading, hold_seconds
+from ..errors import StillGoing, Unreachable
 from ._hold import JournaledHold
 from ._journal import POLL_EVERY_S, Step, retry
 from ._run_state import RunState
@@ -19,6 +22,9 @@ SHORT_SLEEP_S = 1.0
 # How long a resumed `until` may wait for a good reading after its timeout. A segment is controlled
 # again within this time.
 FIRST_READING_S = 10.0
+# How long the measurement that confirms a condition can delay a stop. For a slower device, the next
+# poll counts instead.
+_CONFIRM_S = 5.0
 
 
 class RunWaits(RunState):
@@ -62,10 +68,22 @@ class RunWaits(RunState):
             is_same_code=self.journal.code == self._code,
         )
 
+        poll, newest = self._lab._new_poll(), None
+
         with contextlib.closing(hold):
+            self._await_setpoints(step, tag)
             while True:
                 reading = retry(partial(self._lab.read, tag), self._pause)
+                if newest:
+                    reading = newest.update(reading, self._lab.now().timestamp()) or reading
                 is_met = condition.is_met_by(reading)
+
+                if is_met and not poll.has_arrived:
+                    confirm = poll.confirm(self._lab._session, reading, _CONFIRM_S)
+                    if (new := self._lab._execute(confirm)) is not None:
+                        reading, newest = new, NewestReading(new)
+                    is_met = new is not None and condition.is_met_by(new)
+
                 if hold.update(reading, is_met):
                     return reading.value
 
@@ -77,6 +95,17 @@ class RunWaits(RunState):
 
                 self._check_waiting()
                 self._lab._pause_between_polls(left)
+
+    def _await_setpoints(self, step: Step, tag: str) -> None:
+        """Waits until the run's earlier setpoints have reached their devices."""
+        while True:
+            try:
+                self._lab._execute(await_earlier_setpoints(self._lab._session, CONFIRM_MIN_S))
+                return
+            except (StillGoing, Unreachable) as error:
+                if self._time_left(step) <= 0:
+                    raise TimeoutError(f"did not wait for {tag}: {error.message}") from None
+            self._check_waiting()
 
     def _await_earlier_commands(self) -> None:
         """Delays a step until the devices have accepted the earlier commands. A cleanup does not

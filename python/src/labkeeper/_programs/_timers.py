@@ -4,11 +4,16 @@
 
 A timer is state, so it is committed with the action that starts it, and it survives a takeover. It
 stays due until its method has returned.
+
+A *fast* timer has a period below a second. Its first expiry in a process takes the same way, so
+that a pause after an outage holds it back. Its method is then called locally, like an `@on` method,
+for as long as its due time stays the same.
 """  # noqa: E501
 
 from __future__ import annotations
 
 import inspect
+import math
 import threading
 import time
 from collections.abc import Callable
@@ -17,16 +22,21 @@ from typing import Any, overload
 
 from .._formats._time import Duration, seconds
 from .._plans._commands import MAILBOX_S
-from ..driver._declarations._class import Action, Kept, Tag, members
+from ..driver._declarations._class import Action, Kept, Tag, handlers, members
+from ..driver._execution._transactions import STORE_ACTION
 from ..driver._links._link import DeviceError
 from ..errors import InDoubt, Rejected
+from ._fast_timer import FastTimer
 from ._journal import truncate
 
 # How often the due times are checked. It is of the order of the three commits that each expiry
 # takes.
 _CHECK_EVERY_S = 0.02
-# The shortest period. Each expiry adds three entries to every node's log, and one to the audit log.
-_EVERY_MIN_S = 1.0
+# A shorter period makes a timer fast. Each other expiry adds three entries to every node's log, and
+# one to the audit log.
+_FAST_BELOW_S = 1.0
+# The shortest period. A measurement and a command through the site take up to a third of it.
+_EVERY_MIN_S = 0.1
 # The longest pause after a failed expiry. It keeps a timer that fails for a day below 10,000
 # entries of the audit log. A shorter period applies instead, and adds no more entries than usual.
 _RETRY_S = 10.0
@@ -98,6 +108,8 @@ class TimerAction(Action):
     to its class.
     """
 
+    stores_only_changes = True
+
     def __init__(
         self, method: Callable[[Any], object], every: Duration | None, timeout: str | None
     ) -> None:
@@ -111,14 +123,22 @@ class TimerAction(Action):
                 "@timer needs a plain method without arguments; give a period by name, like "
                 '@timer(every="10s")'
             )
-        self._every_s = None if every is None else seconds(every)
-        if self._every_s is not None and self._every_s < _EVERY_MIN_S:
+        self.every_s = None if every is None else seconds(every)
+        if self.every_s is not None and self.every_s < _EVERY_MIN_S:
             raise ValueError(
                 f"{method.__qualname__}: every={every!r} is less than {_EVERY_MIN_S:g} s; use a "
                 "polled tag for faster work"
             )
 
-        self.retry_s = min(self._every_s or _RETRY_S, _RETRY_S)
+        self.method = method
+        self.is_fast = self.every_s is not None and self.every_s < _FAST_BELOW_S
+        if self.is_fast and timeout:
+            raise ValueError(
+                f"{method.__qualname__}: a timer with a period below 1 s has the device's timeout; "
+                "remove timeout="
+            )
+
+        self.retry_s = min(max(self.every_s or _RETRY_S, _FAST_BELOW_S), _RETRY_S)
 
         def expire(actor: Any, even_if_not_due: bool = True) -> None:
             if actor._transactions and actor._transactions.time_left() is None:
@@ -128,10 +148,12 @@ class TimerAction(Action):
                 )
             if even_if_not_due or getattr(actor, self.name).remaining == 0:
                 # This comes first, so that the method can start or cancel its own timer.
-                setattr(
-                    actor, self.due_tag, self._next_due(getattr(actor, self.due_tag), _now(actor))
-                )
-                method(actor)
+                due = self._next_due(getattr(actor, self.due_tag), _now(actor))
+                setattr(actor, self.due_tag, due)
+                if self.is_fast and actor._timers:
+                    actor._timers.fast[self.name].running_due = due or None
+                if even_if_not_due or not self.is_fast:
+                    method(actor)
 
         expire.__doc__ = method.__doc__
         super().__init__(expire, {"timeout": timeout} if timeout else {})
@@ -158,7 +180,7 @@ class TimerAction(Action):
             (
                 self.due_tag,
                 Kept(
-                    _STOPPED if self._every_s is None else _AT_ONCE,
+                    _STOPPED if self.every_s is None else _AT_ONCE,
                     unit="s",
                     description=description,
                 ),
@@ -176,9 +198,9 @@ class TimerAction(Action):
         """A periodic timer keeps its phase, unless it has missed a whole period. Missed expiries
         are not made up for.
         """
-        if self._every_s is None or due == _STOPPED:
+        if self.every_s is None or due == _STOPPED:
             return _STOPPED
-        return due + self._every_s if due <= now < due + self._every_s else now + self._every_s
+        return due + self.every_s if due <= now < due + self.every_s else now + self.every_s
 
 
 @overload
@@ -198,8 +220,8 @@ def timer(
 
     Args:
         method: The method, if the decorator has no parentheses.
-        every: The period, at least 1 s. A periodic timer runs from the actor's first start. Another
-            one waits for `Timer.start`.
+        every: The period, at least 100 ms. A periodic timer runs from the actor's first start.
+            Another one waits for `Timer.start`.
         timeout: Replaces the device's timeout for this method.
 
     Examples:
@@ -233,27 +255,68 @@ class TimerThread:
         self._failures: dict[str, tuple[str, float]] = {}
         # The due times that this process has set. A pause after an outage does not apply to them.
         self.started: dict[str, float] = {}
+        self.fast = {
+            name: FastTimer(actor, name, member.method, member.every_s or 0)
+            for name, member in self._timers.items()
+            if member.is_fast
+        }
+        self._pause_checked_at = -math.inf
         self._thread = threading.Thread(target=self._run, name="timers", daemon=True)
-        if self._timers:
+
+    def start(self) -> None:
+        if self._timers or STORE_ACTION in members(type(self._actor)):
             self._thread.start()
+        for fast in self.fast.values():
+            fast.start()
 
     def is_current(self) -> bool:
         return threading.current_thread() is self._thread
 
     def problem(self) -> str:
+        errors = {name: error for name, (error, _) in self._failures.copy().items()}
+        errors |= {name: error for name, fast in self.fast.items() if (error := fast.problem())}
         return truncate(
-            "; ".join(f"{name}: {error}" for name, (error, _) in self._failures.copy().items()),
-            _TEXT_BYTES_MAX,
+            "; ".join(f"{name}: {error}" for name, error in errors.items()), _TEXT_BYTES_MAX
         )
 
     def _run(self) -> None:
         while True:
             time.sleep(_CHECK_EVERY_S)
+            self._store_changes()
+            self._pause_fast_timers()
+
             for name in self._timers:
-                if getattr(self._actor, name).remaining != 0:
+                is_local = name in self.fast and self.fast[name].is_running()
+                if is_local or getattr(self._actor, name).remaining != 0:
                     self._failures.pop(name, None)
-                elif name not in self._failures or time.monotonic() >= self._failures[name][1]:
-                    self._send(name)
+                elif self._may_retry(name):
+                    self._send_expiry(name)
+
+    def _may_retry(self, name: str) -> bool:
+        return name not in self._failures or time.monotonic() >= self._failures[name][1]
+
+    def _store_changes(self) -> None:
+        if not self._actor._transactions.unstored:
+            self._failures.pop(STORE_ACTION, None)
+        elif self._may_retry(STORE_ACTION):
+            self._send(STORE_ACTION, True, "a kept tag has changed", _FAST_BELOW_S)
+
+        # An actor without timers has only the alarm of its subscriptions.
+        error, _ = self._failures.get(STORE_ACTION, ("", 0))
+        self._actor._event_queue.report(STORE_ACTION, error)
+
+    def _pause_fast_timers(self) -> None:
+        """A correction of the time can pause an actor whose process goes on."""
+        running = [
+            fast
+            for name, fast in self.fast.items()
+            if fast.is_running() and name not in self.started
+        ]
+        if running and time.monotonic() >= self._pause_checked_at + _PAUSE_CHECK_S:
+            self._pause_checked_at = time.monotonic()
+            if self._is_suspended():
+                for fast in running:
+                    fast.running_due = None
 
     def _is_suspended(self) -> bool:
         """Whether the timers wait after an outage. The site would hold back an expiry, and all
@@ -271,22 +334,43 @@ class TimerThread:
         except (InDoubt, Rejected):
             return False
 
-    def _send(self, name: str) -> None:
+    def _send_expiry(self, name: str) -> None:
         if self.started.get(name) != getattr(self._actor, f"{name}_due") and self._is_suspended():
             time.sleep(_PAUSE_CHECK_S)
             return
+        self._send(name, False, "the timer is due", self._timers[name].retry_s)
+
+    def _send(self, name: str, value: bool, reason: str, retry_s: float) -> None:
         tag = self._actor._tag_path(name)
         sent_at = time.monotonic()
-        outcome = self._actor.lab.run(
-            tag, False, reason="the timer is due", expires=MAILBOX_S, timeout=MAILBOX_S, check=False
+        outcome = self._actor.lab.call(
+            tag, value, reason=reason, expires=MAILBOX_S, timeout=MAILBOX_S, check=False
         )
         if outcome.error:
             self._failures[name] = (
                 outcome.error.message.removeprefix(f"{tag}: "),
-                sent_at + self._timers[name].retry_s,
+                sent_at + retry_s,
             )
         else:
             self._failures.pop(name, None)
+
+
+def add_store_action(cls: Any) -> None:
+    """Adds the action that stores local transactions, if an actor's class can have any."""
+    declared = members(cls).values()
+    has_fast_timer = any(isinstance(each, TimerAction) and each.is_fast for each in declared)
+    has_kept_tags = any(isinstance(each, Kept) for each in declared)
+
+    if has_kept_tags and (has_fast_timer or handlers(cls)) and not hasattr(cls, STORE_ACTION):
+        action = Action(_store_kept_tags, {})
+        action.__set_name__(cls, STORE_ACTION)
+        setattr(cls, STORE_ACTION, action)
+
+
+def _store_kept_tags(actor: Any) -> None:
+    """Stores what @on methods and fast timers have assigned. The actor calls it itself"""
+    if actor._transactions and actor._transactions.time_left() is None:
+        raise DeviceError("assignments need feature level 4; see `labkeeper cluster level`")
 
 
 def _now(actor: Any) -> float:

@@ -11,12 +11,22 @@ from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
+from enum import Enum
 from typing import Any, NamedTuple
 
 from .._plans._arrays import DTYPES, _import_numpy
 from .._rpc._wire import Message, pb
 from ..types import Reading
-from ._row_marks import QUALITY_SUFFIX, UNSETTLED, OnBadReading, RowCounts, is_mark
+from ._row_marks import (
+    AXIS_SUFFIX,
+    IMAGINARY_SUFFIX,
+    QUALITY_SUFFIX,
+    REAL_SUFFIX,
+    UNSETTLED,
+    OnBadReading,
+    RowCounts,
+    is_mark,
+)
 
 # A request ends at this size, so that a node stores and copies it well within the timeout of one
 # attempt.
@@ -97,13 +107,49 @@ def to_cells(
                 continue
 
         value, unit = split_unit(name, value)
+        if _is_complex(value):
+            real, imaginary = _split_complex(value)
+            cells[f"{name}{REAL_SUFFIX}"] = _to_cell(name, real, unit)
+            cells[f"{name}{IMAGINARY_SUFFIX}"] = _to_cell(name, imaginary, unit)
         # A masked element would be converted to 0.
-        if value is not None and type(value).__name__ != "MaskedConstant":
+        elif value is not None and type(value).__name__ != "MaskedConstant":
             cells[name] = _to_cell(name, value, unit)
 
-    if unsettled_tags:
-        cells[UNSETTLED] = _to_cell(UNSETTLED, " ".join(sorted(unsettled_tags)), None)
+        if isinstance(reading, Reading) and (axis := reading.axis) is not None:
+            cells[f"{name}{AXIS_SUFFIX}"] = _to_cell(name, axis.value, axis.unit)
+
+    mark_unsettled(cells, unsettled_tags)
     return cells
+
+
+def mark_unsettled(cells: dict[str, Cell], tags: Iterable[str]) -> None:
+    marked = cells[UNSETTLED][3].decode().split() if UNSETTLED in cells else []
+    if all_tags := {*marked, *tags}:
+        cells[UNSETTLED] = _to_cell(UNSETTLED, " ".join(sorted(all_tags)), None)
+
+
+def to_scalar(cell: Cell) -> bool | int | float | str | None:
+    """Returns the value of a cell as it is stored, or None if it is an array or empty."""
+    (element, inner), _, length, data = cell
+    if inner is not None or length == ABSENT:
+        return None
+    if element == "text":
+        return data.decode()
+
+    value: float = struct.unpack({"bool": "?", "f64": "<d"}.get(element, "<q"), data)[0]
+    return value
+
+
+def _is_complex(value: Any) -> bool:
+    if isinstance(value, list | tuple):
+        return any(type(item) is not float and _is_complex(item) for item in value)
+    return isinstance(value, complex) or getattr(getattr(value, "dtype", None), "kind", "") == "c"
+
+
+def _split_complex(value: Any) -> tuple[Any, Any]:
+    if not isinstance(value, complex):
+        value = _import_numpy().asanyarray(value)
+    return value.real, value.imag
 
 
 def _kind_of_tag(reading: Reading) -> Kind | None:
@@ -169,12 +215,11 @@ def _to_cell(name: str, value: Any, unit: str | None) -> Cell:
         return _FLOAT, unit, 1, _pack_float(value)
     if isinstance(value, list | tuple | range) or hasattr(value, "__array__"):
         return _to_array(name, value, unit)
-    remedy = (
-        "record its real and imaginary parts as two columns"
-        if isinstance(value, complex)
-        else "use a number, a text or an array"
+    if isinstance(value, Enum):
+        return _to_cell(name, value.name, unit)
+    raise TypeError(
+        f"{name}: a {type(value).__name__} cannot be recorded; use a number, a text or an array"
     )
-    raise TypeError(f"{name}: a {type(value).__name__} cannot be recorded; {remedy}")
 
 
 def _to_integer(name: str, value: int, kind: Kind, unit: str | None) -> Cell:
@@ -205,12 +250,9 @@ def _to_array(name: str, value: Any, unit: str | None) -> Cell:
     if isinstance(value, numpy.ma.MaskedArray):
         array = value.astype("float64").filled(numpy.nan)
     if array.dtype.name not in _ELEMENTS:
-        remedy = (
-            "record its real and imaginary parts as two columns"
-            if array.dtype.kind == "c"
-            else "convert it with astype(float)"
+        raise TypeError(
+            f"{name}: an array of {array.dtype} cannot be recorded; convert it with astype(float)"
         )
-        raise TypeError(f"{name}: an array of {array.dtype} cannot be recorded; {remedy}")
     if not 1 <= array.ndim <= _DIMENSIONS_MAX or 0 in array.shape[1:]:
         raise ValueError(
             f"{name}: an array can have {_DIMENSIONS_MAX} dimensions, and only the first can be "
@@ -223,11 +265,6 @@ def _to_array(name: str, value: Any, unit: str | None) -> Cell:
 def _check_floats(name: str, value: Any) -> None:
     """Raises if a conversion to floats would change a number, or any number in a list or array."""
     kind = getattr(getattr(value, "dtype", None), "kind", "")
-    if kind == "c":
-        raise TypeError(
-            f"{name}: complex numbers cannot be recorded; record their real and imaginary parts as "
-            "two columns"
-        )
     if kind in ("m", "M"):
         raise TypeError(f"{name}: an array of times cannot be recorded; convert them to seconds")
 
@@ -271,6 +308,10 @@ class RowBuffer:
         """The columns of integers whose earlier rows this buffer has not seen."""
         self._unroundable: dict[str, int] = {}
         """For each column that has one, an integer that no float equals."""
+        self._axes: dict[str, bytes | None] = {
+            name: None for name in self._columns if name.endswith(AXIS_SUFFIX)
+        }
+        """The last cell of each column with an axis; None if this buffer has not seen it."""
         self.batches: deque[RowBatch] = deque()
         self.row_count = self.acknowledged = row_count
         self.counts = counts or RowCounts()
@@ -295,6 +336,7 @@ class RowBuffer:
         """Adds a row. If it does not fit the columns, or Ctrl-C interrupts the call, the earlier
         rows stay whole.
         """
+        cells, new_axes = self._with_changed_axes(cells)
         columns, rows, size = self._columns, self._open_rows, 0
         is_unusual, counts = False, self.counts
         for name, (kind, unit, _, data) in cells.items():
@@ -351,6 +393,26 @@ class RowBuffer:
             self.row_count + 1,
         )
         self.counts = counts
+        self._axes.update(new_axes)
+
+    def _with_changed_axes(
+        self, cells: Mapping[str, Cell]
+    ) -> tuple[Mapping[str, Cell], dict[str, bytes]]:
+        """An axis is stored only when it changes. An empty one says that an array has none."""
+        given = [name for name in cells if isinstance(name, str) and name.endswith(AXIS_SUFFIX)]
+        if not given and not self._axes:
+            return cells, {}
+
+        kept, new = dict(cells), {}
+        for name in dict.fromkeys([*given, *self._axes]):
+            trace = name.removesuffix(AXIS_SUFFIX)
+            if trace not in cells and trace + REAL_SUFFIX not in cells:
+                continue
+
+            cell = kept.pop(name, None) or (self._columns[name].kind, None, 0, b"")
+            if self._axes.get(name) != cell[3]:
+                kept[name], new[name] = cell, cell[3]
+        return kept, new
 
     def close_batch(self) -> None:
         """Moves the rows that were added since the last call into a batch."""
@@ -385,6 +447,7 @@ class RowBuffer:
     def _check(self, cells: Mapping[str, Cell]) -> None:
         for name, (kind, unit, _, data) in cells.items():
             if (column := self._columns.get(name)) is None:
+                self._check_not_mixed(name)
                 if (
                     not isinstance(name, str)
                     or not name
@@ -411,6 +474,14 @@ class RowBuffer:
                 )
         if len(self._columns.keys() | cells.keys()) > _COLUMNS_MAX:
             raise ValueError(f"a run can have {_COLUMNS_MAX} columns; record an array instead")
+
+    def _check_not_mixed(self, name: object) -> None:
+        whole = str(name).removesuffix(REAL_SUFFIX)
+        if whole in self._columns or whole + REAL_SUFFIX in self._columns:
+            raise ValueError(
+                f"the column {whole} cannot hold both real and complex numbers; convert all of "
+                "them to complex, or use a new name"
+            )
 
     def _adapt(self, cells: Mapping[str, Cell]) -> dict[str, Cell]:
         """Adds new columns, and converts integers to floats where a column has both."""

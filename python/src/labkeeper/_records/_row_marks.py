@@ -10,6 +10,8 @@ from typing import Literal, get_args
 
 QUALITY_SUFFIX = ".quality"
 UNSETTLED = "setpoints.unsettled"
+# The columns of an array's axis, and of the parts of complex numbers.
+AXIS_SUFFIX, REAL_SUFFIX, IMAGINARY_SUFFIX = ".x_axis", ".real_part", ".imag_part"
 
 OnBadReading = Literal["raise", "empty"]
 

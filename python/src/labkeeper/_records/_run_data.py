@@ -26,13 +26,16 @@ _FOLLOW_EVERY_S = 0.25
 _DOWNLOAD = "RunDataService/DownloadRun"
 
 
-def append_rows(session: Session, run: int, attempt: int, batch: RowBatch) -> Plan[Message]:
+def append_rows(
+    session: Session, run: int, attempt: int, batch: RowBatch, *, replay_table: bool = False
+) -> Plan[Message]:
     fields = {
         "run": run,
         "attempt": attempt,
         "first_row": batch.first_row,
         "columns": batch.columns,
         "position": batch.position,
+        "replay_table": replay_table,
     }
     return session.nodes.call(
         "RunDataService/AppendRunRows",

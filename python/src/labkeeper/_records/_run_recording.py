@@ -52,6 +52,7 @@ class RecordingState:
         self._reported_at = time.monotonic()
         self._refusal: LabError | None = None
         self._ending: tuple[str, str] | None = None
+        self._is_closed = False
 
     @property
     def rows(self) -> int:
@@ -99,6 +100,7 @@ class RecordingState:
                 self._session, label, parameters, segment=segment, code=code
             )
         ).id
+        self._session.open_runs += 1
 
     def _add(self, row: Mapping[str, Any] | None, values: dict[str, Any]) -> bool:
         """Returns whether the caller must wait for the site."""
@@ -175,6 +177,10 @@ class RecordingState:
         state, message = self._ending or ("done", "")
         yield from self._flush()
         yield from self._report(end=state, message=self._buffer.counts.added_to(message))
+
+        if not self._is_closed:
+            self._is_closed = True
+            self._session.open_runs -= 1
 
     def _report(self, **fields: Any) -> Plan[_runs.RunRecord]:
         warning = self._buffer.counts.describe()

@@ -8,11 +8,13 @@ import importlib
 import struct
 import warnings
 from collections.abc import Iterable, Sequence
+from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from .._plans._arrays import DTYPES
 from .._rpc._wire import Message
-from ._row_marks import RowCounts, is_mark
+from ._row_marks import AXIS_SUFFIX, IMAGINARY_SUFFIX, REAL_SUFFIX, RowCounts, is_mark
+from ._run_axes import Axis, axis_of
 
 if TYPE_CHECKING:
     from ._runs import RunRecord
@@ -58,15 +60,30 @@ class RunData:
         self.run = run
         """The run's record, for the result of `Lab.load_run`."""
 
+    @cached_property
+    def _shown(self) -> dict[str, Message]:
+        """The columns for users. The two parts of complex numbers are one of them."""
+        shown = {}
+        for name, column in self._columns.items():
+            if self._is_complex(whole := name.removesuffix(REAL_SUFFIX)):
+                shown[whole] = column
+            elif not self._is_complex(name.removesuffix(IMAGINARY_SUFFIX)):
+                shown[name] = column
+        return shown
+
+    def _is_complex(self, name: str) -> bool:
+        parts = {name + REAL_SUFFIX, name + IMAGINARY_SUFFIX}
+        return name not in self._columns and parts <= self._columns.keys()
+
     @property
     def columns(self) -> list[str]:
         """The names of the columns, in the order of their first use."""
-        return list(self._columns)
+        return list(self._shown)
 
     @property
     def units(self) -> dict[str, str]:
         """The unit of each column that has one."""
-        return {name: column.unit for name, column in self._columns.items() if column.unit}
+        return {name: column.unit for name, column in self._shown.items() if column.unit}
 
     @property
     def empty_cells(self) -> int:
@@ -82,12 +99,14 @@ class RunData:
         return sum(rows for rows, _ in self._pages)
 
     def __contains__(self, name: object) -> bool:
-        return name in self._columns
+        return name in self._shown
 
     def __getitem__(self, name: str) -> Any:
+        if self._is_complex(name):
+            return _to_complex(self[name + REAL_SUFFIX], self[name + IMAGINARY_SUFFIX])
         if name not in self._columns:
             raise KeyError(
-                f"the run has no column {name!r}; its columns are {', '.join(self._columns)}"
+                f"the run has no column {name!r}; its columns are {', '.join(self._shown)}"
             )
         numpy, column = _import("numpy"), self._columns[name]
         if not column.array and column.element != "text" and self._is_full(name):
@@ -110,7 +129,7 @@ class RunData:
     def __repr__(self) -> str:
         names = (
             f"{name} [{column.unit}]" if column.unit else name
-            for name, column in self._columns.items()
+            for name, column in self._shown.items()
         )
         return (
             f"<RunData{f' of run {self.run.id}' if self.run else ''}: {len(self)} rows of "
@@ -131,7 +150,7 @@ class RunData:
             ([0.5], {'bias': 'V'})
         """
         pandas, columns = _import("pandas"), {}
-        for name, column in self._columns.items():
+        for name, column in self._shown.items():
             values = self[name]
             if column.element == "time":
                 values = pandas.DatetimeIndex(values).tz_localize("UTC")
@@ -150,7 +169,8 @@ class RunData:
 
     def to_xarray(self, index: str | Sequence[str] = ()) -> Any:
         """Returns a `Dataset` with the dimension `row`. An array column `NAME` adds the dimensions
-        `NAME_0`, `NAME_1` and so on.
+        `NAME_0`, `NAME_1` and so on. The axis that a waveform's tag declares is the coordinate of
+        its dimension, which all columns with that axis share.
 
         Shorter arrays are padded with NaN. Each variable has its `units`, and `attrs` has the run's
         `id`, `label` and parameters. A parameter named `id` or `label` gets a trailing "_". netCDF
@@ -169,33 +189,26 @@ class RunData:
             >>> lab.load_run(run.id).to_xarray(index=["x", "y"]).trace.shape
             (2, 3, 4)
         """
-        xarray, variables = _import("xarray"), {}
+        xarray = _import("xarray")
         index = [index] if isinstance(index, str) else list(index)
         if invalid := [
-            name for name in index if name not in self._columns or self._columns[name].array
+            name for name in index if name not in self._shown or self._shown[name].array
         ]:
             raise ValueError(
                 f"the index {invalid[0]!r} is not a scalar column; the columns are "
-                f"{', '.join(self._columns)}"
+                f"{', '.join(self._shown)}"
             )
         row = "row"
-        while row in self._columns:
+        while row in self._shown:
             row += "_"
-        for name, column in self._columns.items():
-            values = self[name]
-            if column.array and values.dtype == object:
-                values = _padded(values, column.inner_shape)
-            dimensions = [row, *(f"{name}_{axis}" for axis in range(values.ndim - 1))]
-            variables[name] = xarray.Variable(
-                dimensions, values, {"units": column.unit} if column.unit else {}
-            )
+        variables, coordinates = self._to_variables(row)
         attributes = _attributes(self.run) if self.run else {}
         kind = xarray.Dataset
         if any("/" in name for name in (*variables, *attributes)):
             from ._run_dataset import RunDataset
 
             kind = RunDataset
-        dataset = kind(variables, attrs=attributes)
+        dataset = kind(variables, coordinates, attrs=attributes)
         if not index:
             return dataset.assign_coords({row: range(self.first_row, self.first_row + len(self))})
         if len(index) == 1:
@@ -219,6 +232,50 @@ class RunData:
                 "apart to the index"
             )
         return dataset.unstack(row).transpose(*index, ...)
+
+    def _padded(self, name: str) -> Any:
+        values, column = self[name], self._shown[name]
+        is_ragged = column.array and values.dtype == object
+        return _padded(values, column.inner_shape) if is_ragged else values
+
+    def _to_variables(self, row: str) -> tuple[dict[str, Any], dict[str, Any]]:
+        """Returns the variables and the coordinates of a dataset with the dimension `row`."""
+        xarray = _import("xarray")
+
+        def variable(dimensions: list[str], values: Any, unit: str) -> Any:
+            return xarray.Variable(dimensions, values, {"units": unit} if unit else {})
+
+        stored_axes = {name + AXIS_SUFFIX for name in self._shown} & self._shown.keys()
+        arrays = {name: self._padded(name) for name in self._shown if name not in stored_axes}
+        axes: list[Axis] = []
+        dimensions, coordinates = {}, {}
+
+        for name in [name for name in arrays if name + AXIS_SUFFIX in stored_axes]:
+            stored = name + AXIS_SUFFIX
+            axis = axis_of(self[stored], arrays[name], self._shown[stored].unit)
+            if axis is None:
+                arrays[stored] = self._padded(stored)
+            elif same := next((each for each in axes if each.equals(axis.values, axis.unit)), None):
+                dimensions[name] = same.dimension
+            else:
+                axis.dimension = dimensions[name] = f"{name}_0"
+                axes.append(axis)
+                if axis.values.ndim == 1:
+                    coordinates[axis.dimension] = variable([axis.dimension], axis.values, axis.unit)
+                else:
+                    coordinates[stored] = variable([row, axis.dimension], axis.values, axis.unit)
+
+        variables = {}
+        for name, values in arrays.items():
+            unit = self._shown[name].unit
+            inner = [f"{name}_{number}" for number in range(values.ndim - 1)]
+            if name in dimensions:
+                inner = [dimensions[name]]
+            elif values.ndim == 2:
+                # The run may have recorded an axis as a column of its own, too.
+                inner = [axis.dimension for axis in axes if axis.equals(values, unit)][:1] or inner
+            variables[name] = variable([row, *inner], values, unit)
+        return variables, coordinates
 
     def _counts(self) -> RowCounts:
         counts = RowCounts()
@@ -297,6 +354,18 @@ def _would_round(elements: Any) -> bool:
     return any(float(value) != value for value in large.tolist())
 
 
+def _to_complex(real: Any, imaginary: Any) -> Any:
+    if real is None:
+        return None
+    if real.dtype == object:
+        return _objects(list(map(_to_complex, real, imaginary)))
+
+    # Arithmetic would turn an infinite part into NaN.
+    values = real.astype(_import("numpy").result_type(real, 1j))
+    values.imag = imaginary
+    return values
+
+
 def _objects(items: Sequence[Any]) -> Any:
     return _import("numpy").fromiter(items, object, len(items))
 
@@ -313,14 +382,16 @@ def _split(elements: Any, lengths: Any, convert: Any) -> Any:
 
 def _padded(arrays: Any, inner_shape: Sequence[int]) -> Any:
     numpy = _import("numpy")
+    present = [array for array in arrays if array is not None]
+    is_complex = any(array.dtype.kind == "c" for array in present)
     padded = numpy.full(
         (
             len(arrays),
-            max((len(array) for array in arrays if array is not None), default=0),
+            max(map(len, present), default=0),
             *inner_shape,
         ),
         numpy.nan,
-        object if any(_would_round(array) for array in arrays if array is not None) else None,
+        object if any(map(_would_round, present)) else complex if is_complex else None,
     )
     for row, array in enumerate(arrays):
         if array is not None:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any
 
+from .._formats._text_values import Parameter, to_parameter
 from .._formats._time import Duration, When, from_ns, seconds
 from .._plans._logbook import _times
 from .._rpc._core import Plan, Sleep
@@ -89,6 +90,8 @@ class RunRecord:
     """Why a run in the state running is paused and waits for a user; empty if it is not paused."""
     changes: tuple[RunChange, ...] = field(default=(), repr=False)
     """The latest edits, oldest first. The logbook has all edits of its parameters."""
+    waiting_for: str = field(default="", repr=False)
+    """The output for which a running run waits, and the run that needs it; empty if none."""
 
 
 @dataclass(frozen=True)
@@ -122,7 +125,7 @@ def run_id_of(run: RunRecord | int) -> int:
 def start_run(
     session: Session,
     program: str,
-    parameters: Mapping[str, Value] | None = None,
+    parameters: Mapping[str, Parameter] | None = None,
     *,
     label: str = "",
     queue: bool = False,
@@ -228,6 +231,7 @@ def wait_run(
             if clock.monotonic() >= deadline:
                 paused = found.pause_cause and f", and its queue is paused: {found.pause_cause}"
                 state = f"paused: {found.paused_because}" if found.paused_because else found.state
+                state = f"waiting for {found.waiting_for}" if found.waiting_for else state
                 raise TimeoutError(f"after {timeout}, run {id} is still {state}{paused}")
             pause_cause = warn_if_paused(found, pause_cause)
             yield Sleep(_POLL_EVERY_S)
@@ -280,7 +284,7 @@ def stop_run(session: Session, run: RunRecord | int, *, reason: str = "") -> Pla
 def edit_run(
     session: Session,
     run: RunRecord | int,
-    parameters: Mapping[str, Value] | None = None,
+    parameters: Mapping[str, Parameter] | None = None,
     *,
     label: str | None = None,
     position: int | None = None,
@@ -475,11 +479,11 @@ def write(session: Session, method: str, **fields: Any) -> Plan[Message]:
     )
 
 
-def parameters_to_wire(parameters: Mapping[str, Value] | None) -> list[dict[str, Any]]:
+def parameters_to_wire(parameters: Mapping[str, Parameter] | None) -> list[dict[str, Any]]:
     wire = []
     for name, value in (parameters or {}).items():
         try:
-            wire.append({"name": name, "value": to_value(value)})
+            wire.append({"name": name, "value": to_value(to_parameter(value))})
         except (TypeError, ValueError) as error:
             raise type(error)(f"the parameter {name}: {error}") from None
     return wire
@@ -525,5 +529,6 @@ def record_from_wire(run: Message) -> RunRecord:
         empty_cells=count,
         unsettled_rows=count,
         paused_because=run.paused_because,
+        waiting_for=run.waiting_for,
         changes=tuple(map(_change_from_wire, run.changes)),
     )

@@ -40,6 +40,8 @@ class OpenSetpoints:
         """The program or actor that this client belongs to. It cannot wait for its own tags."""
         self.last_unsettled: tuple[str, ...] = ()
         """The unsettled tags of the latest measurement, until a row takes them."""
+        self.changed: tuple[str, ...] = ()
+        """For a program: the outputs of its run to which another client has given another value."""
         self._failed: set[str] = set()
         """The tags whose failure a measurement has found. They mark rows until they are set."""
 
@@ -109,7 +111,7 @@ class OpenSetpoints:
 
     def clear_marks(self) -> None:
         """Keeps the measurements from before a run from marking its rows."""
-        self.last_unsettled = ()
+        self.last_unsettled = self.changed = ()
         self._failed.clear()
 
     def _is_own(self, tag: str) -> bool:

@@ -44,6 +44,8 @@ class Session:
         self.sender: Callable[[], Sender | None] = lambda: None
         self.locks: list[ControlLock] = []
         self.setpoints = OpenSetpoints()
+        self.open_runs = 0
+        """The runs for which this client records rows. During one, an array comes with its axis."""
         self.write_times: dict[str, WriteTimes] = {}
         """By tag, for those whose commands were slow."""
         self._recent_deadlines: deque[tuple[str, int]] = deque(maxlen=64)

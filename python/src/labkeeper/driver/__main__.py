@@ -352,7 +352,8 @@ def deploy(args: argparse.Namespace) -> None:
         else partial(_remote.installed_tags, [*dict.fromkeys(targets.values())], options)
     )
     code = _with_link_packages(code, link)
-    _lock.lock(code, args.wheels, upgrade=args.upgrade)
+    platforms = _lock.HOST_PLATFORMS if paired else _lock.NODE_PLATFORMS
+    _lock.lock(code, args.wheels, upgrade=args.upgrade, platforms=platforms)
     digest = code.digest()
     with tempfile.TemporaryDirectory() as scratch:
         file = args.site.resolve() if args.site else Path(scratch, "site.toml")

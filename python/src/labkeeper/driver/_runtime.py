@@ -449,13 +449,13 @@ class Runtime:
             _hello=hello,
             _actor_errors=actor_errors,
         )
-        self._actions, self._events = (
-            Actions(self._driver, actor_errors),
-            Events(self._driver, self._announce_event, self._guard),
-        )
         self._transactions = Transactions(self._driver, self._ask, hello.timeout_ms / 1e3)
+        self._actions = Actions(self._driver, actor_errors)
+        self._events = Events(self._driver, self._announce_event, self._guard, self._transactions)
         vars(self._driver).update(
-            _subscription_error=self._events.problem, _transactions=self._transactions
+            _subscription_error=self._events.problem,
+            _transactions=self._transactions,
+            _event_queue=self._events,
         )
         vars(self._driver).update(_long_setters=self._long_setters)
         self._provide_link(hello)
@@ -505,12 +505,16 @@ class Runtime:
         }
 
     def _read(self, name: str) -> Any:
-        member, attribute = self._members[name], getattr(self._driver, name)
+        member = self._members[name]
         self._long_setters.report_if_unfinished(name)
         with self._getters.calling(
             name, may_reopen=not self._actions.is_running and not self._long_setters.is_running
         ):
-            value = attribute if isinstance(member, Kept) else attribute()
+            if isinstance(member, Kept):
+                # The site compares it with the setpoint, so it must be the stored value.
+                value = vars(self._driver).get(name, member.default)
+            else:
+                value = getattr(self._driver, name)()
             if member.element is None:
                 return to_wire(member.plain(value))
             unit = member.keys.get("unit", "")
@@ -549,7 +553,8 @@ class Runtime:
         _check_not_late(begin_by)
         with self._guard.requested(member):
             if isinstance(member, Kept):
-                vars(self._driver)[write.tag] = value
+                vars(self._driver)[write.tag] = member.plain(from_value(write.value))
+                self._transactions.drop_unstored(write.tag)
                 if write.is_safe:
                     self._transactions.keep_safe(write.tag)
             elif isinstance(member, Action):

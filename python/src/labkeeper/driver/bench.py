@@ -20,6 +20,7 @@ from ._authoring._simulation import Simulation, Write
 from ._code import Code, is_program
 from ._declarations._array import from_parts
 from ._declarations._class import Action, Pushed, Tag, Value, long_setters, members, setters
+from ._deployment._script import Script, open_code
 from ._execution._port import PROTOCOL, ConfigError, failure, to_exception
 from ._execution._process import Process
 from ._links import _address
@@ -50,13 +51,19 @@ class Crashed(Exception):
     """
 
 
+def _open(path: Path) -> Code:
+    """A process can run only a project, so a single file is copied into one, as for `dev`."""
+    code = open_code(path) if path.is_file() else Code(path)
+    return Code(code.write_project()) if isinstance(code, Script) else code
+
+
 class Bench:
     """Runs a driver process like a node does, but calls it only on request and holds no lease.
 
     Calls raise the driver's error (`TimeoutError`, `OSError` or `DeviceError`), or `Crashed`.
 
     Args:
-        folder: The driver's project.
+        folder: The driver's project, or its single file.
         class_name: The driver's class, if the project has several.
         link: "tcp://HOST:PORT", a VISA address, a serial port, or "own". `{twin}` stands for the
             address of the class's twin.
@@ -83,7 +90,7 @@ class Bench:
         timeout: float = 1.0,
         gate: bool = False,
     ) -> None:
-        self._code = Code(Path(folder))
+        self._code = _open(Path(folder))
         self.cls = self._code.load(class_name)
         self.timeout = max(timeout, seconds(self.cls.device_timeout or 0))
         self.longest_silence = 0.0

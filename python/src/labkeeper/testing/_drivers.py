@@ -11,6 +11,7 @@ from pathlib import Path
 
 from ..driver._code import Code
 from ..driver._deployment._install import write_current_python
+from ..driver._deployment._script import Script
 from ..driver._execution._port import ConfigError
 from ..driver._twin import TwinServer
 from ._config import NotSimulated, Table
@@ -67,6 +68,7 @@ class Drivers:
     def _find(self, project: str) -> Code:
         for folder in self._folders:
             found = [code for code in _projects(folder) if code.title.rpartition(" ")[0] == project]
+            found = found or list(_scripts(folder, project))
             if len(found) > 1:
                 raise ValueError(
                     f"{found[0].folder} and {found[1].folder} both contain {project}: pass one of "
@@ -75,8 +77,8 @@ class Drivers:
             if found:
                 return found[0]
         raise NotSimulated(
-            f"the project {project} is not in {' or '.join(map(str, self._folders))}; pass its "
-            "folder in `drivers`"
+            f"the project {project} is not in {' or '.join(map(str, self._folders))}, and neither "
+            f"is {project}.py; pass its folder in `drivers`"
         )
 
     def _link_code(self, code: Code) -> str:
@@ -86,14 +88,17 @@ class Drivers:
         folder = self.directory / code.digest()
         if not folder.exists():
             (folder / "bin").mkdir(parents=True)
-            (folder / "code").symlink_to(code.folder)
+            if isinstance(code, Script):
+                code.copy_to(folder / "code")
+            else:
+                (folder / "code").symlink_to(code.folder)
             write_current_python(folder / "bin/python")
         return folder.name
 
 
-def _projects(root: Path) -> Iterator[Code]:
-    """Yields the driver projects in and below a folder. It skips hidden folders and virtual
-    environments.
+def _folders(root: Path) -> Iterator[tuple[Path, list[str]]]:
+    """Yields a folder and those below it, each with the names of its files. It skips hidden folders
+    and the contents of virtual environments.
     """
     for folder, children, files in os.walk(root):
         children[:] = (
@@ -101,6 +106,17 @@ def _projects(root: Path) -> Iterator[Code]:
             if "pyvenv.cfg" in files
             else sorted(child for child in children if not child.startswith("."))
         )
+        yield Path(folder), files
+
+
+def _projects(root: Path) -> Iterator[Code]:
+    for folder, files in _folders(root):
         if "pyproject.toml" in files:
             with contextlib.suppress(ConfigError):
-                yield Code(Path(folder))
+                yield Code(folder)
+
+
+def _scripts(root: Path, name: str) -> Iterator[Code]:
+    for folder, files in _folders(root):
+        if f"{name}.py" in files:
+            yield Script(folder / f"{name}.py")

@@ -4,6 +4,7 @@ those of an undisturbed run.
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import json
 import math
@@ -13,13 +14,18 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
+from ..._formats._text_values import Parameter, to_parameter
 from ..._formats._time import Duration, seconds
 from ..._plans._hold_timer import Grant, HoldTimer
+from ..._plans._new_poll import NewPoll
+from ..._procedures._data_steps import ROW_DIFFERS
 from ..._programs._journal import ProgramLab
+from ..._programs._run_state import Abandoned
 from ..._rpc._core import Call, OpenStream, Plan, ReadStream, Sleep
 from ..._rpc._wire import Message, _types, from_value, pb
 from .._declarations._class import Kept, Tag, Value, complete, members
 from .._execution._port import ConfigError
+from ._simulated_time import simulated_time
 from ._simulation import DEVICE, START_UNIX_S, SimulatedSite, Simulation, Write
 
 if TYPE_CHECKING:
@@ -41,13 +47,13 @@ class ReplayMismatch(AssertionError):
     """A run that was killed and resumed differs from the undisturbed run."""
 
 
-class _Killed(BaseException):
+class _Killed(Abandoned):
     """The simulated process is dead. Each of its further calls raises this again, so its cleanup
     has no effect.
     """
 
 
-class _TimeLimit(BaseException):
+class _TimeLimit(Abandoned):
     """The run has not ended within the time limit."""
 
 
@@ -62,18 +68,20 @@ class ProgramReport:
     traceback: str = field(repr=False)
     writes: list[Write]
     duration: float
-    kept: dict[str, Value]
+    kept: dict[str, Any]
     kills: list[str] = field(default_factory=list, repr=False)
     rows: list[dict[str, Any]] = field(default_factory=list, repr=False)
     """The recorded rows, without their times. An array is a flat list."""
+    warning: str = field(default="", repr=False)
+    """The problems that did not end the run."""
 
 
 @dataclass(frozen=True)
 class _Scenario:
     cls: type[Procedure | Program]
     settings: Mapping[str, Value]
-    kept: Mapping[str, Value]
-    tags: Mapping[str, Value | Callable[[Simulation], Value]]
+    kept: Mapping[str, Parameter]
+    tags: Mapping[str, Any]
     stop_after: float = math.inf
     downtime: float = 5.0
     time_limit: float = math.inf
@@ -101,11 +109,11 @@ class _Trial:
         self.writes_before_stop: int | None = None
         self._stop_at = scenario.stop_after
         self._program: Procedure | Program | None = None
-        self._step_at_limit = ""
+        self._step_at_limit = self._warning = ""
 
     def run(self) -> ProgramReport:
         for name, value in {**self.scenario.kept, "running": True}.items():
-            self.site.set_own_tag(name, value)
+            self.site.set_own_tag(name, to_parameter(value))
         try:
             while (ending := self._run_process()) is None:
                 self.advance(self.scenario.downtime)
@@ -127,6 +135,7 @@ class _Trial:
             self.site.simulation.time,
             kept,
             rows=self.site.rows(),
+            warning=self._warning,
         )
 
     def _run_process(self) -> tuple[str, str] | None:
@@ -151,14 +160,27 @@ class _Trial:
         # preparations.
         program.open()
         try:
-            return program._run_if_requested() or cast(
-                tuple[str, str], tuple(program._read_checkpoint()[::2])
-            )
+            with self._clock_of(program):
+                ending = program._run_if_requested()
+            return ending or cast(tuple[str, str], tuple(program._read_checkpoint()[::2]))
         except _Killed:
             return None
         finally:
+            if run := program._active_run:
+                self._warning = "; ".join(filter(None, (self._warning, run.record.warning)))
+
             # The report has the current values of the kept tags, and not those of the run.
             program._active_run = None
+
+    def _clock_of(self, program: Procedure | Program) -> contextlib.AbstractContextManager[None]:
+        """The threads of a `Program` wait for each other in real time."""
+        if hasattr(program, "once"):
+            return contextlib.nullcontext()
+
+        def sleep(duration_s: float) -> None:
+            program._on_sleep(duration_s, self.advance)
+
+        return simulated_time(type(program), self.site.simulation, sleep)
 
     def deliver_setpoint(self, tag: str) -> None:
         """Writes the setpoint of a kept tag to the process, as its node does."""
@@ -277,6 +299,12 @@ class _SimulatedLab(ProgramLab):
         intervals[len(simulation.writes)] = max(interval, intervals.get(len(simulation.writes), 0))
         self._pause(interval)
 
+    def _new_poll(self) -> NewPoll:
+        """Each simulated reading is new."""
+        poll = NewPoll()
+        poll.has_arrived = True
+        return poll
+
     def _hold_timer(self, lasting_s: float, tag: str) -> HoldTimer:
         holds, write = self._trial.holds, len(self._trial.site.simulation.writes)
         holds[write] = max(lasting_s, holds.get(write, 0))
@@ -330,6 +358,7 @@ class _SimulatedLab(ProgramLab):
         if (
             method == "AppendRunRows"
             and request.columns
+            and not request.replay_table
             and len(self._trial.site.appends) < _KILLED_COMMANDS_MAX
         ):
             before, after = (
@@ -393,8 +422,8 @@ def run_program(
     cls: type[Procedure | Program],
     *,
     kill_at: Literal["each step"] | None = None,
-    tags: Mapping[str, Value | Callable[[Simulation], Value]] | None = None,
-    kept: Mapping[str, Value] | None = None,
+    tags: Mapping[str, Any] | None = None,
+    kept: Mapping[str, Parameter] | None = None,
     settings: Mapping[str, Value] | None = None,
     stop_after: Duration | None = None,
     downtime: Duration = "5s",
@@ -408,7 +437,8 @@ def run_program(
             step. `ReplayMismatch` is raised if the replay differs from the journal, if its writes,
             its kept tags, its number of rows or its final state differ, or if the time between two
             writes differs by more than the downtime.
-        tags: The values of device tags, as constants or as functions of the `Simulation`.
+        tags: The values of device tags, as constants or as functions of the `Simulation`. A value
+            may be an array. If there are any, reading a tag that is neither listed nor set fails.
         kept: The values of the program's kept tags.
         settings: The arguments of the program's `__init__`.
         stop_after: Stops the run after this time.
@@ -450,6 +480,8 @@ def run_program(
             tolerance = undisturbed.tolerance if has_same_steps else lambda _: math.inf
             if trial.has_diverged():
                 difference = resumed.message
+            elif ROW_DIFFERS in resumed.warning:
+                difference = resumed.warning
             else:
                 difference = _difference(report, resumed, tolerance)
 

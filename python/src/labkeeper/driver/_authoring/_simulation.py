@@ -5,14 +5,19 @@ client's calls, one method for each.
 from __future__ import annotations
 
 import math
+import struct
 import uuid
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import Any
 
+from ..._plans._arrays import DTYPES, _import_numpy
 from ..._plans._tags import is_glob
-from ..._records._run_table import to_plain_values
+from ..._programs._journal import LEVEL_WITH_OUTPUTS
+from ..._records._row_marks import IMAGINARY_SUFFIX, REAL_SUFFIX
+from ..._records._run_table import _FORMATS, to_plain_values
+from ..._rpc._core import UNKNOWN_TAG
 from ..._rpc._wire import Message, from_value, pb, to_value
 from ...errors import Rejected
 from .._declarations._class import Value
@@ -37,7 +42,7 @@ class Simulation:
     its tag's current value.
     """
 
-    def __init__(self, tags: Mapping[str, Value | Callable[[Simulation], Value]]) -> None:
+    def __init__(self, tags: Mapping[str, Any]) -> None:
         self.time = 0.0
         """The seconds since the run's start."""
         self.writes: list[Write] = []
@@ -60,7 +65,7 @@ class Simulation:
         """
         return self._latest.get(tag)
 
-    def value(self, tag: str) -> Value:
+    def value(self, tag: str) -> Any:
         """Returns a tag's value. Without an entry in `tags`, that is the last setpoint of the tag,
         else of its device, else 0.
 
@@ -101,6 +106,9 @@ class SimulatedSite:
         self.run: Message = None
         self.appends: list[Message] = []
         """The requests that have stored rows."""
+        self._replay_appends: list[Message] = []
+        self._arrays: dict[str, Any] = {}
+        """The result of each array tag's last read."""
         self._commands: dict[str, tuple[float, Message]] = {}
 
     def now_ns(self) -> int:
@@ -131,6 +139,14 @@ class SimulatedSite:
             for tag in (known if is_glob(glob) else [glob])
             if fnmatchcase(tag, glob)
         }
+
+        # A site would fail the run for a misspelt tag.
+        if self.simulation._tags and (unknown := sorted(tags - known)):
+            raise Rejected(
+                f"{unknown[0]} is neither listed in tags= nor set by the program",
+                UNKNOWN_TAG,
+                "Correct its name, or give run_program a value for it.",
+            )
         return pb.GetTagsResponse(tags=[self._reading(tag) for tag in sorted(tags)])
 
     def MeasureTags(self, request: Message) -> Message:
@@ -138,6 +154,10 @@ class SimulatedSite:
 
     def _reading(self, tag: str) -> dict[str, Any]:
         value = self.own_tags[tag]() if tag in self.own_tags else self.simulation.value(tag)
+        if is_array := isinstance(value, list | tuple) or bool(getattr(value, "shape", ())):
+            self._arrays[tag] = _import_numpy().array(value, getattr(value, "dtype", "float64"))
+            value = f"{len(self._arrays[tag])} points"
+
         sample = {
             "time_unix_ns": self.now_ns(),
             "quality": "QUALITY_GOOD",
@@ -150,7 +170,24 @@ class SimulatedSite:
             "state": command.state,
             "command_id": command.id,
         }
-        return {"tag": tag, "sample": sample, "setpoint": setpoint}
+        return {"tag": tag, "sample": sample, "setpoint": setpoint, "is_array": is_array}
+
+    def GetArray(self, request: Message) -> Message:
+        if request.tag not in self._arrays:
+            self.GetTags(pb.GetTagsRequest(selectors=[request.tag]))
+
+        array = self._arrays.get(request.tag)
+        elements = {dtype: element for element, dtype in DTYPES.items()}
+        if array is None or array.dtype.name not in elements:
+            raise Rejected(f"{request.tag} is not an array of real numbers in tags=", UNKNOWN_TAG)
+
+        sample = {"time_unix_ns": self.now_ns(), "quality": "QUALITY_GOOD"}
+        return pb.GetArrayResponse(
+            reading={"tag": request.tag, "sample": sample, "is_array": True},
+            element=elements[array.dtype.name],
+            shape=array.shape,
+            data=array.astype(array.dtype.newbyteorder("<")).tobytes(),
+        )
 
     def SetSetpoint(self, request: Message) -> Message:
         return pb.SetSetpointResponse(
@@ -199,28 +236,31 @@ class SimulatedSite:
         first, count = getattr(request, "from"), len(self.run.steps)
         fields = {field.name: value for field, value in self.run.ListFields()}
         fields["steps"] = self.run.steps[first : first + (request.limit or count)]
-        return pb.GetRunResponse(run=fields, step_count=count)
+        return pb.GetRunResponse(run=fields, step_count=count, feature_level=LEVEL_WITH_OUTPUTS)
 
     def AppendRunRows(self, request: Message) -> Message:
         """The client's requests have all columns so far, and are not repeated."""
         if request.columns:
-            self.appends.append(request)
+            self._table(request).append(request)
         return pb.AppendRunRowsResponse(copies=1)
 
+    def _table(self, request: Message) -> list[Message]:
+        return self._replay_appends if request.replay_table else self.appends
+
     def ReadRunRows(self, request: Message) -> Message:
-        """Returns what a resumed run asks for: the end of the rows, or a page of one column."""
-        if not self.appends:
+        """A page ends with the append that has its first row."""
+        if not (appends := self._table(request)):
             return pb.ReadRunRowsResponse()
-        last = self.appends[-1]
+
+        last = appends[-1]
         row_count = last.first_row + len(last.columns[0].lengths)
-        if request.column:
-            page = next(each for each in self.appends if each.first_row == request.first_row)
-            return pb.ReadRunRowsResponse(
-                columns=page.columns, page_rows=len(page.columns[0].lengths), row_count=row_count
-            )
-        return pb.ReadRunRowsResponse(
-            columns=last.columns, row_count=row_count, attempt=last.attempt, position=last.position
-        )
+        end = {"row_count": row_count, "attempt": last.attempt, "position": last.position}
+        if request.first_row >= row_count or (request.HasField("limit") and not request.limit):
+            return pb.ReadRunRowsResponse(columns=last.columns, **end)
+
+        page = next(each for each in reversed(appends) if each.first_row <= request.first_row)
+        columns = [_from_row(each, request.first_row - page.first_row) for each in page.columns]
+        return pb.ReadRunRowsResponse(columns=columns, page_rows=len(columns[0].lengths), **end)
 
     def rows(self) -> list[dict[str, Any]]:
         """Returns the rows as plain values, without their automatic times."""
@@ -236,12 +276,14 @@ class SimulatedSite:
                 {name: values[row] for name, values in columns.items() if values[row] is not None}
                 for row in range(count)
             ]
-        return rows
+        return [_with_complex_numbers(row) for row in rows]
 
     def AppendRun(self, request: Message) -> Message:
         """Follows `raft/machine/src/runs.rs`, without its limits and its check of the writer."""
         if self.run is None or self.run.id != request.run:
-            self.run = pb.ProgramRun(id=request.run, code=request.code)
+            self.run = pb.ProgramRun(
+                id=request.run, code=request.code, started_unix_ns=self.now_ns()
+            )
         run, step, now = self.run, request.step, self.now_ns()
         run.attempt = request.attempt
         if request.HasField("step") and not run.HasField("end"):
@@ -262,3 +304,28 @@ class SimulatedSite:
         if request.HasField("end") and not run.HasField("end"):
             run.end.CopyFrom(request.end)
         return pb.AppendRunResponse(time_unix_ns=now, full=run.full)
+
+
+def _from_row(column: Message, first: int) -> Message:
+    element_bytes = struct.calcsize(f"<{_FORMATS.get(column.element, 's')}")
+    skipped = element_bytes * sum(max(length, 0) for length in column.lengths[:first])
+
+    rest = pb.RunColumn()
+    rest.CopyFrom(column)
+    rest.lengths[:], rest.data = column.lengths[first:], column.data[skipped:]
+    return rest
+
+
+def _with_complex_numbers(row: dict[str, Any]) -> dict[str, Any]:
+    merged = {}
+    for name, value in row.items():
+        if name.endswith(REAL_SUFFIX):
+            whole = name.removesuffix(REAL_SUFFIX)
+            imaginary = row[whole + IMAGINARY_SUFFIX]
+            is_array = isinstance(value, list)
+            merged[whole] = (
+                [*map(complex, value, imaginary)] if is_array else complex(value, imaginary)
+            )
+        elif not name.endswith(IMAGINARY_SUFFIX):
+            merged[name] = value
+    return merged

@@ -7,7 +7,7 @@ import inspect
 import reprlib
 import typing
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from enum import IntEnum
+from enum import Enum, IntEnum
 from functools import partial, wraps
 from typing import (
     TYPE_CHECKING,
@@ -22,6 +22,7 @@ from typing import (
 )
 
 from ..._formats._scalars import has_masked, reject_times
+from ..._formats._text_values import EnumFormat, ListFormat
 from ..._formats._time import is_duration, seconds
 from .._execution._block_times import to_monotonic
 from .._links._link import DeviceError, Link
@@ -376,7 +377,8 @@ class Kept(Member, Generic[T]):
 
     Args:
         default: The value until the tag is first set. Its type is the tag's type. A text such as
-            "8h" makes the tag a duration, unless the keyword `duration` is False.
+            "8h" makes the tag a duration, unless the keyword `duration` is False. A list or a
+            member of an `Enum` is stored as a text of up to 250 bytes.
         **keys: The tag's keys in site.toml, as for `tag`.
 
     Examples:
@@ -390,21 +392,70 @@ class Kept(Member, Generic[T]):
     """
 
     def __init__(self, default: T, **keys: Unpack[TagKeys]) -> None:
-        super().__init__(type(default), dict(keys))
-        if self.keys.pop("duration", isinstance(default, str) and is_duration(default)):
+        declared: dict[str, Any] = dict(keys)
+        self._format = _text_format(default, declared)
+        super().__init__(str if self._format else type(default), declared)
+        self.default: Any = self._format.to_text(default) if self._format else default
+
+        if self.keys.pop("duration", type(default) is str and is_duration(default)):
             self.keys["duration"] = True
-        self.default = default
+
+    def plain(self, value: Any) -> Value | None:
+        if self._format and value is not None:
+            try:
+                value = self._format.to_text(value)
+            except TypeError as error:
+                raise TypeError(f"{self.name} cannot be {reprlib.repr(value)}: {error}") from None
+        return super().plain(value)
+
+    def _typed(self, value: Any) -> Any:
+        if not self._format:
+            return super()._typed(value)
+        try:
+            return self._format.from_text(value)
+        except ValueError as error:
+            raise DeviceError(f"{self.name} cannot be {reprlib.repr(value)}: {error}") from None
 
     def __get__(self, program: object, owner: type) -> T:
         if not program:
-            return self.default
+            return typing.cast(T, self._typed(self.default))
         value = vars(program).get(self.name, self.default)
         if on_read := getattr(program, "_on_kept_read", None):
             value = on_read(self.name, value)
         return typing.cast(T, self._typed(value))
 
     def __set__(self, program: Any, value: T) -> None:
-        program._store_kept(self.name, self.plain(value))
+        plain = self.plain(value)
+        if self._format and plain is not None:
+            self._typed(plain)
+        program._store_kept(self.name, plain)
+
+
+def _text_format(default: object, keys: dict[str, Any]) -> ListFormat | EnumFormat | None:
+    """Returns how a kept tag's value becomes a text, if it must. Adapts the keys to that text."""
+    text_format: ListFormat | EnumFormat
+    if isinstance(default, list | tuple):
+        limits = keys.pop("limits", None)
+        pair = (limits["min"], limits["max"]) if isinstance(limits, Mapping) else limits
+        text_format = ListFormat(default, pair)
+    elif isinstance(default, Enum) and not isinstance(default, IntEnum):
+        text_format = EnumFormat(type(default))
+    else:
+        return None
+
+    if "safe" in keys:
+        keys["safe"] = text_format.to_text(keys["safe"])
+    description = keys.get("description", "").removesuffix(".")
+    keys["description"] = ". ".join(filter(None, (description, text_format.hint)))
+    return text_format
+
+
+def may_be_hidden(method: Method) -> Method:
+    """Marks a method that a base class has gained since its release. A user's class may already
+    have a tag or an attribute of that name.
+    """
+    vars(method)["may_be_hidden"] = True
+    return method
 
 
 @overload
@@ -466,6 +517,9 @@ def on(tag: str, *, uses_setters: bool = False) -> Callable[[Method], Method]:
 
     The method also receives the current reading when the process starts. It never runs at the same
     time as another method.
+
+    An exception fails only that call, and raises the alarm of `subscription_failed`. In an actor,
+    the method can assign to kept tags.
 
     While a tag of the device is forced or held, the method can reach the instrument only through
     getters, setters and actions. In a driver without a link, it is then not called.
@@ -532,8 +586,9 @@ class Driver:
     """The base class of instrument drivers. Methods run one at a time, in one thread. The device's
     `settings` are passed to `__init__`.
 
-    Any exception of a getter produces a bad sample. In other methods, an exception that is not an
-    `OSError`, a `DeviceError` or `expected` counts as a bug, and restarts the process.
+    Any exception of a getter produces a bad sample, and that of an `@on` method fails only its
+    call. In other methods, an exception that is not an `OSError`, a `DeviceError` or `expected`
+    counts as a bug, and restarts the process.
     """
 
     link: Link = Link()
@@ -639,7 +694,10 @@ def complete(cls: type[Driver]) -> None:
         check_keys(f"{cls.__name__}.{name}", member.keys, is_action=isinstance(member, Action))
     for name, value in vars(cls).items():
         inherited = [vars(base)[name] for base in cls.__mro__[1:] if name in vars(base)]
-        if isinstance(value, Member) and inherited and not isinstance(inherited[0], Member):
+        is_hiding = bool(inherited) and not (
+            isinstance(inherited[0], Member) or hasattr(inherited[0], "may_be_hidden")
+        )
+        if isinstance(value, Member) and is_hiding:
             raise TypeError(
                 f"{cls.__name__}.{name} would hide an inherited attribute; give the tag another "
                 "name"

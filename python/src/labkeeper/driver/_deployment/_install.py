@@ -14,6 +14,7 @@ import hashlib
 import importlib.metadata
 import importlib.util
 import os
+import re
 import shlex
 import subprocess
 import sys
@@ -91,11 +92,16 @@ def write_current_python(file: Path, variables: Mapping[str, str] | None = None)
     """Writes a program that starts this interpreter with its current path. It takes the place of an
     installed environment's Python.
     """
-    # A node passes -I, which would ignore PYTHONPATH.
+    # A node removes the `PYTHON*` variables. Before version 0.6, it passed -I for that.
     path = os.pathsep.join(map(os.path.abspath, sys.path))
+    own = {
+        name: value
+        for name, value in os.environ.items()
+        if re.fullmatch("PYTHON[A-Z0-9_]+", name) and name != "PYTHONHASHSEED"
+    }
     assignments = " ".join(
         f"{name}={shlex.quote(value)}"
-        for name, value in {"PYTHONPATH": path, **(variables or {})}.items()
+        for name, value in {**own, "PYTHONPATH": path, **(variables or {})}.items()
     )
     python = shlex.quote(sys.executable)
     file.write_text(f'#!/bin/sh\n[ "$1" = -I ] && shift\n{assignments} exec {python} -P "$@"\n')

@@ -22,7 +22,7 @@ from ..._access._dev_port import STATE_DIR
 from ..._formats._output import echo
 from .._code import LOCK, Code, texts
 from .._execution._port import ConfigError
-from . import _copies
+from . import _copies, _origins
 
 _METADATA = re.compile(r"(?m)^# /// script[ \t]*\n((?:#.*\n)*?)# ///[ \t]*$")
 
@@ -127,7 +127,7 @@ class Script(Code):
         names = self._follow_imports()[1] - {*sys.stdlib_module_names, "labkeeper"}
         return sorted(
             {
-                f"{package}=={importlib.metadata.version(package)}"
+                _origins.requirement_of(package)
                 for name in names
                 for package in providers.get(name, ())
             }

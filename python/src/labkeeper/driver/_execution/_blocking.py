@@ -20,12 +20,15 @@ import queue
 import time
 from collections.abc import Callable, Generator
 from dataclasses import dataclass
-from threading import current_thread
+from threading import current_thread, local
 
 from ..._inference._call_stack import is_in_setter_cleanup
 from .._links._link import Link, MethodThread
 
 _sleep = time.sleep
+# Gets the duration and the real `time.sleep`.
+Sleeper = Callable[[float, Callable[[float], None]], None]
+_thread = local()
 
 
 @dataclass(frozen=True)
@@ -49,10 +52,17 @@ def replace_sleep() -> None:
     def sleep(seconds: float, /) -> None:
         if isinstance(thread := current_thread(), _SetterThread):
             thread.sleep(seconds)
+        elif sleeper := getattr(_thread, "sleeper", None):
+            sleeper(seconds, _sleep)
         else:
             _sleep(seconds)
 
     time.sleep = sleep  # type: ignore[assignment]
+
+
+def redirect_sleep(sleeper: Sleeper) -> None:
+    """Hands this thread's calls of `time.sleep` to a function, after `replace_sleep`."""
+    _thread.sleeper = sleeper
 
 
 class _SetterThread(MethodThread):

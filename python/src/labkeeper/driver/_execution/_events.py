@@ -8,11 +8,13 @@ method, and passes the write guard.
 
 from __future__ import annotations
 
+import contextlib
 import fnmatch
 import math
 import tempfile
 import threading
 import time
+import traceback
 from collections import deque
 from collections.abc import Callable
 from pathlib import Path
@@ -20,9 +22,12 @@ from typing import TYPE_CHECKING, Any
 
 from ...errors import BadQuality, LabError
 from .._declarations._class import Driver, Value, handlers
+from .._links._errors import is_visa_error
 from .._links._link import DeviceError
-from ._guard import Guard
+from ._guard import Guard, has_link
+from ._interrupts import Interrupted
 from ._port import ConfigError, printable
+from ._transactions import Transactions
 
 if TYPE_CHECKING:
     from ..._client._sync import Lab
@@ -35,18 +40,24 @@ BACKLOG_MAX = 1_000
 WATCH_HZ = 50
 # The pause after a failed watch. A new token or tag takes a user much longer.
 RETRY_S = 2.0
-# How long a refused write or an overflow of the backlog is reported. It is long enough for the
-# alarm to be seen and recorded.
+# How long a refused write, a bug or an overflow of the backlog is reported. It is long enough for
+# the alarm to be seen and recorded.
 REPORT_S = 60.0
 
 
 class Events:
     def __init__(
-        self, driver: Driver, on_waiting: Callable[[], None], guard: Guard | None = None
+        self,
+        driver: Driver,
+        on_waiting: Callable[[], None],
+        guard: Guard | None = None,
+        transactions: Transactions | None = None,
     ) -> None:
+        self.transaction = transactions.local if transactions else contextlib.nullcontext
+        self._calls: dict[str, Callable[[], None]] = {}
         self._driver, self._on_waiting, self._guard = driver, on_waiting, guard or Guard()
         self.subscriptions = handlers(type(driver))
-        self._backlog: deque[tuple[str, Reading]] = deque(maxlen=BACKLOG_MAX)
+        self._backlog: deque[tuple[str, Reading | None]] = deque(maxlen=BACKLOG_MAX)
         self._problems: dict[str, str] = {}
         self._refusals: dict[str, tuple[str, float]] = {}
         self._dropped, self._dropped_at = 0, -math.inf
@@ -127,29 +138,56 @@ class Events:
         try:
             handler = getattr(self._driver, method)
             with self._guard.event(self._driver, handler, restriction, on_refused):
-                handler(reading)
+                if reading is None:
+                    self._calls[method]()
+                else:
+                    with self.transaction():
+                        handler(reading)
         except BadQuality:
             # The method has used a bad reading as a number. The device of that tag has its own
             # alarm.
             pass
-        except Exception as error:
-            self._report(method, str(error) or type(error).__name__)
-            if isinstance(error, LabError):
-                raise DeviceError(str(error)) from error
+        except Interrupted:
             raise
+        except BaseException as error:
+            self._handle_error(method, error)
         else:
-            self._report(method, "")
+            self.report(method, "")
         finally:
             if self._backlog:
                 self._on_waiting()
 
-    def _add(self, method: str, reading: Reading) -> None:
+    def _handle_error(self, method: str, error: BaseException) -> None:
+        """Raises if the node must know, because the instrument or its link may be affected."""
+        expected = (OSError, DeviceError, ConfigError, LabError, *self._driver.expected)
+        if isinstance(error, expected) or (isinstance(error, Exception) and is_visa_error(error)):
+            self.report(method, str(error) or type(error).__name__)
+            if isinstance(error, LabError):
+                raise DeviceError(str(error)) from error
+            raise error
+
+        # The next call may succeed before a poll has seen this failure.
+        text = f"{type(error).__name__}: {error}"
+        if self._refusals.get(method, ("",))[0] != text:
+            traceback.print_exception(error)
+        self._refusals[method] = text, time.monotonic()
+
+        if has_link(self._driver):
+            raise DeviceError(text) from error
+
+    def call_soon(self, name: str, function: Callable[[], None]) -> None:
+        """Queues a call on behalf of the driver's member `name`, unless one is waiting."""
+        self._calls[name] = function
+        if (name, None) not in self._backlog:
+            self._add(name, None)
+
+    def _add(self, method: str, reading: Reading | None) -> None:
         if len(self._backlog) == BACKLOG_MAX:
             self._dropped, self._dropped_at = self._dropped + 1, time.monotonic()
         self._backlog.append((method, reading))
         self._on_waiting()
 
-    def _report(self, subject: str, problem: str) -> None:
+    def report(self, subject: str, problem: str) -> None:
         if not problem:
             self._problems.pop(subject, None)
         elif self._problems.get(subject) != problem:
@@ -167,7 +205,7 @@ class Events:
                 problem = (
                     f"{error.code} {error.message}" if isinstance(error, LabError) else str(error)
                 )
-                self._report(
+                self.report(
                     selector,
                     problem
                     + (
@@ -189,7 +227,7 @@ class Events:
                 if update or update.removed
                 else existing
             )
-            self._report(
+            self.report(
                 selector,
                 "no node responds"
                 if not update.connected

@@ -4,13 +4,17 @@
 
 Other methods and threads see an assignment only after the action has returned. An action that ends
 in any other way changes nothing.
+
+An `@on` method or a fast timer is a *local* transaction. Its changes count at once in the process,
+and go to the site with the next action's reply. The actor sends itself `STORE_ACTION` for that.
 """  # noqa: E501
 
 from __future__ import annotations
 
+import contextlib
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from ..._rpc._wire import from_value, to_value
@@ -22,6 +26,7 @@ from ._port import printable
 # How long after its timeout an action still waits for a call. It is half of the time after which
 # the node kills the process.
 OVERTIME_S = 0.5
+STORE_ACTION = "store_kept_tags"
 
 
 class Transactions:
@@ -40,6 +45,8 @@ class Transactions:
         # feature level is too low.
         self._assigned: dict[str, Value] | None = None
         self._made_safe: set[str] = set()
+        self.unstored: dict[str, Value] = {}
+        """The changes of local transactions that no reply has carried yet."""
         self._ends_at = 0.0
         self._step_thread: threading.Thread | None = None
 
@@ -62,17 +69,47 @@ class Transactions:
             return {"interrupted": f"deadlock: {cycle}", "deadlock": cycle}
         finally:
             self._step_thread = None
-        if "returned" not in reply or request.step == request.STOP or not self._assigned:
+        if "returned" not in reply or request.step == request.STOP or self._assigned is None:
             return reply
-        assigned = {
-            name: value for name, value in self._assigned.items() if name not in self._made_safe
-        }
+
+        own = {name: value for name, value in self._assigned.items() if name not in self._made_safe}
+        assigned = self.unstored | own
+        if getattr(members(type(self._driver))[request.write.tag], "stores_only_changes", False):
+            assigned = {name: new for name, new in assigned.items() if new != self._stored(name)}
+
         vars(self._driver).update(assigned)
+        self.unstored = {}
         return reply | {
             "assigned": [
                 {"tag": name, "value": to_value(value)} for name, value in assigned.items()
             ]
         }
+
+    @contextlib.contextmanager
+    def local(self) -> Iterator[None]:
+        """Surrounds a method that is no action. It can run between two steps of an action."""
+        if STORE_ACTION not in members(type(self._driver)):
+            yield
+            return
+
+        outer = self._assigned, self._ends_at
+        assigned: dict[str, Value] = {}
+        self._assigned, self._ends_at = assigned, time.monotonic() + self._device_timeout_s
+        self._step_thread = threading.current_thread()
+        try:
+            yield
+        finally:
+            (self._assigned, self._ends_at), self._step_thread = outer, None
+
+        merged = self.unstored | assigned
+        self.unstored = {name: new for name, new in merged.items() if new != self._stored(name)}
+
+    def drop_unstored(self, name: str) -> None:
+        """Notes that the node has written a setpoint or a safe value, which is newer."""
+        self.unstored = {other: value for other, value in self.unstored.items() if other != name}
+
+    def _stored(self, name: str) -> Any:
+        return vars(self._driver).get(name, self._kept[name].default)
 
     def keep_safe(self, name: str) -> None:
         """Notes that a tag has got its safe value. A running action sees that value, and cannot
@@ -83,8 +120,13 @@ class Transactions:
             self._assigned.pop(name, None)
 
     def read(self, name: str, committed: Value) -> Value:
-        assigned = self._current()
-        return assigned.get(name, committed) if assigned else committed
+        assigned = self._current() or {}
+        if name in assigned:
+            return assigned[name]
+
+        # Another thread may have read `committed` just before a reply has emptied `unstored`.
+        unstored = self.unstored
+        return unstored[name] if name in unstored else vars(self._driver).get(name, committed)
 
     def assign(self, name: str, value: Value | None) -> bool:
         """Returns False outside an action of an actor. Raises `DeviceError` if the site would not
