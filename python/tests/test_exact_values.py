@@ -8,7 +8,7 @@ import pytest
 from test_programs import program, resumed
 
 from labkeeper._formats._json import encode
-from labkeeper._programs._results import encode_result
+from labkeeper._programs._results import decode_result, encode_result
 from labkeeper._records._row_buffer import RowBuffer, to_cells
 from labkeeper._records._run_table import RunData
 from labkeeper._records._runs import parameters_to_wire
@@ -105,7 +105,7 @@ def test_parameter_or_setpoint_is_refused(value):
         parameters_to_wire({"delay": value})
 
 
-@pytest.mark.parametrize("value", [np.complex128(1j), DURATION, np.array([TIME])])
+@pytest.mark.parametrize("value", [DURATION, np.array([TIME])])
 def test_argument_or_result_is_refused(value):
     with pytest.raises(TypeError):
         encode(value, "its result")
@@ -116,8 +116,6 @@ def test_argument_or_result_is_refused(value):
 @pytest.mark.parametrize(
     "value",
     [
-        np.complex128(1j),
-        np.ma.array([1j, 2j], mask=[False, True]),
         DURATION,
         [DURATION],
         [NANOSECONDS],
@@ -175,3 +173,17 @@ def test_resumed_run_refuses_a_float_that_would_round_a_stored_integer():
     report = resumed(program(run), "middle of")
     assert (report.state, report.rows) == ("failed", [{"x": NANOSECONDS}])
     assert "x holds the integer" in report.message
+
+
+def test_complex_number_is_kept_by_a_step_and_a_row_but_refused_by_an_action():
+    assert decode_result(encode_result(np.complex128(2 + 1j))) == 2 + 1j
+    with pytest.raises(TypeError):
+        encode(np.complex128(1j), "its result")
+
+    buffer = RowBuffer()
+    row = {"z": np.complex64(complex(1, np.inf)), "trace": np.ma.array([1j, 2j], mask=[0, 1])}
+    buffer.add(to_cells(row, 0))
+    buffer.close_batch()
+    data = RunData([(1, buffer.batches[0].columns)])
+    assert data["z"].tolist() == [complex(1, np.inf)]
+    np.testing.assert_equal(data["trace"], [[1j, complex(np.nan, np.nan)]])

@@ -2,6 +2,7 @@
 
 import asyncio
 import enum
+import logging
 import random
 import time
 from dataclasses import replace
@@ -50,6 +51,24 @@ def test_many_short_plain_sleeps_warn_too_and_a_stop_ends_them():
     assert "use self.sleep()" in report.warning
 
 
+def test_plain_sleep_does_not_keep_a_late_cleanup_from_switching_off():
+    def cleanup(self):
+        time.sleep(7_200)
+        self.set(BIAS, 0)
+
+    cls = procedure(lambda self: self.sleep("1d"), cleanup=cleanup)
+    assert values(run_program(cls, stop_after="1h")) == [0]
+
+
+def test_logging_and_progress_are_no_reads_of_the_clock():
+    def run(self):
+        for point in self.with_progress(range(3)):
+            logging.getLogger("sweep").warning("at %s", self.call(time.time))
+            self.set(BIAS, point)
+
+    assert run_program(procedure(run)).warning == ""
+
+
 def test_elapsed_time_continues_after_every_kill():
     def run(self):
         while (elapsed := self.elapsed()) < 200:
@@ -68,6 +87,7 @@ def test_row_from_the_plain_clock_is_reported():
             self.sleep("1min")
             self.record(elapsed=time.time() - start)
 
+    assert "reads the clock outside a step (time.time)" in run_program(procedure(run)).warning
     with pytest.raises(ReplayMismatch, match=r"elapsed = 0.0 in row 0, which has 60.0"):
         run_program(procedure(run), kill_at="each step")
 

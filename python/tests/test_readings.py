@@ -99,7 +99,7 @@ def test_reading_is_its_value_in_comparisons_arithmetic_and_numpy():
     metadata = {
         name: value
         for name, value in vars(four).items()
-        if name not in ("tag", "value", "quality", "time", "unsettled")
+        if name not in ("tag", "value", "quality", "time", "unsettled", "axis")
     }
     assert (
         np.mean(
@@ -180,7 +180,7 @@ def test_html_escapes_text_from_devices_and_users():
     metadata = {
         name: value
         for name, value in vars(one).items()
-        if name not in ("tag", "value", "quality", "time", "unsettled")
+        if name not in ("tag", "value", "quality", "time", "unsettled", "axis")
     }
     many = labkeeper.Readings(
         {f"s/d/t{n}": (1, 0, 5, 1, text) for n in range(99)},
@@ -220,8 +220,10 @@ def test_wide_holds_values_but_not_across_gaps_or_bad_samples():
             run(times[cut:], times[cut:], qualities[cut:]),
         )
         frame = history((1, 60), *runs).wide(f"{every}ms")
-        assert list(frame.index.astype("int64")) == list(range(every, 60, every)), seed
-        for row, cell in zip(frame.index.astype("int64"), frame[TAG], strict=True):
+        assert list(frame.index.as_unit("ms").astype("int64")) == list(range(every, 60, every)), (
+            seed
+        )
+        for row, cell in zip(frame.index.as_unit("ms").astype("int64"), frame[TAG], strict=True):
             last = max((time for time in times if time <= row), default=None)
             is_good = last is not None and qualities[times.index(last)] == GOOD
             is_held = is_good and not any(

@@ -1,12 +1,13 @@
 """Runs and actors that use one source, on a real node, judged by what the source receives."""
 
+import re
 import time
 from pathlib import Path
 
 import pandas
 import pytest
 from conftest import LONG_LEASE
-from harness import Site, until
+from harness import ROOT, Site, until
 from rigging import HEAD, good, serving, tool
 from test_actions_site import add_device
 from workbench_site import Instrument
@@ -26,14 +27,14 @@ class Source(Instrument):
         self.values["volts"] = 0.0
 
 
-def start_site(folder, server, programs):
+def start_site(folder, server, programs, more=""):
     env = {"LABKEEPER_DRIVERS": str(folder / "drivers")}
     tool("install", CODE.folder, **env)
 
     text = add_device(HEAD, CODE, "source", "Source", f"tcp://{server.address}")
     for name, cls in programs.items():
         text = add_device(text, CODE, name, cls, "none")
-    return Site(folder, text, nodes=1, node_toml=LONG_LEASE, env=env)
+    return Site(folder, text + more, nodes=1, node_toml=LONG_LEASE, env=env)
 
 
 @pytest.fixture(scope="module")
@@ -79,8 +80,10 @@ def test_second_sweep_waits_and_the_output_that_both_need_stays_on(bench):
     assert await_waiting(lab, second) == f"{VOLTS}, which run {first.id} of first needs"
     good(lab, "hall/second/step", lambda step: f"waiting for {VOLTS}" in step)
 
-    assert "the cleanup has skipped hall/source/output" in finish(lab, first).warning
-    assert finish(lab, second).warning == ""
+    ended = [finish(lab, run) for run in (first, second)]
+    assert [run.state for run in ended] == ["done", "done"]
+    assert "the cleanup has skipped hall/source/output" in ended[0].warning
+    assert ended[1].warning == ""
     assert [lab.load_run(run)["volts"].tolist() for run in (first, second)] == [[5, 5], [2, 2]]
     assert source.events == [
         *("output 1.0", "volts 5.0", "volts 0.0"),
@@ -135,6 +138,25 @@ def test_inner_run_uses_its_callers_output_and_ends_before_the_callers_cleanup(b
     assert source.events[-4:] == ["volts 1.0", "volts 0.0", "output 0.0", "volts -1.0"]
 
 
+def test_run_does_not_wait_for_an_inner_run_behind_one_that_waits_for_it(bench):
+    lab, _ = bench
+    lab.set("hall/night/go", False, wait="verified")
+    night = lab.start_run("hall/night")
+    good(lab, VOLTS, lambda volts: volts == 5)
+    other = lab.start_run("hall/first", {"declares": True})
+    await_waiting(lab, other)
+
+    lab.set("hall/night/go", True)
+    assert "queued behind a run that waits" in lab.wait_run(night, 60, check=False).message
+    assert finish(lab, other).state == "done"
+
+
+def test_first_run_warns_of_the_plain_clock(bench):
+    lab, _ = bench
+    ended = lab.wait_run(lab.start_run("hall/odd", {"form": "clock"}), 60)
+    assert "time.monotonic" in ended.warning
+
+
 def test_until_does_not_trust_the_poll_from_before_a_setpoint(bench):
     lab, _ = bench
     assert lab.measure("hall/source/is_idle")
@@ -149,13 +171,13 @@ def test_until_does_not_trust_the_poll_from_before_a_setpoint(bench):
 
 def test_rows_join_the_history_as_they_are(bench):
     lab, _ = bench
-    lab.set(VOLTS, 2, wait="verified")
+    lab.set(VOLTS, 8, wait="verified")
     with lab.record_run("join") as run:
-        until(lambda: 2 in lab.history(VOLTS, "-1min").to_pandas().value.values, "it is recorded")
+        until(lambda: 8 in lab.history(VOLTS, "-1min").to_pandas().value.values, "it is recorded")
         run.record(point=1)
 
     rows, history = lab.load_run(run.id).to_pandas(), lab.history(VOLTS, "-1min")
-    assert pandas.merge_asof(rows, history.to_pandas(), on="time").value.tolist() == [2]
+    assert pandas.merge_asof(rows, history.to_pandas(), on="time").value.tolist() == [8]
     assert VOLTS in pandas.merge_asof(rows, history.wide("1s"), on="time")
 
 
@@ -183,6 +205,7 @@ def test_planned_restarts_do_not_end_a_run_and_keep_the_order_of_sets(shared_sit
 
     def hashed():
         run = lab.wait_run(lab.start_run("hall/odd", {"form": "hash"}), 60)
+        assert run.warning == ""
         return lab.load_run(run)["hash"][0]
 
     def kinds():
@@ -217,7 +240,11 @@ def test_actor_keeps_its_changes_survives_its_bugs_and_commits_nothing_else(shar
     assert lab.read("hall/pid/control_due").setpoint.revision == due
     assert "store_kept_tags" not in site.cli("audit")
 
+    # The action's older assignment must not replace that of the `@on` method.
+    action = lab.call("hall/pid/hold_idle", wait="committed")
+    until(lambda: lab.command(action.id).state == "dispatched", "the action runs")
     source.values["gate"] = 1.0
+    action.wait(60)
     until(lambda: (stored("phase"), stored("levels")) == ("HOT", "[0.0,1.0]"), "it is stored")
 
     source.values["gate"] = 7.0
@@ -227,9 +254,28 @@ def test_actor_keeps_its_changes_survives_its_bugs_and_commits_nothing_else(shar
     assert calls() > start + 10
     assert stored("levels") == "[0.0,1.0]"
 
+    refused = lab.set("hall/pid/phase", "idle", wait="verified", check=False)
+    assert "write it as IDLE" in str(refused.error)
+
     source.values["gate"] = 0.0
     good(lab, "hall/pid/levels", lambda levels: levels == "[0.0,1.0,0.0]")
     lab.call("hall/pid/halt")
     halted = calls()
     time.sleep(0.5)  # Five periods, in which nothing may happen.
     assert calls() == halted
+
+
+def test_interlock_of_the_guide_switches_the_heater_off_when_its_actor_stays_down(tmp_path):
+    guide = (ROOT / "docs/guides/actors.md").read_text()
+    recipe = re.search(r"(?s)```toml\n(.*?)```", guide)[1].replace("thermostat", "pid")
+    recipe = recipe.replace("hall/oven/power", VOLTS).replace("30s", "4s")
+    with (
+        serving(Source) as server,
+        start_site(tmp_path, server, {"pid": "Pid"}, recipe) as site,
+        labkeeper.Lab(site.endpoints, timeout=60) as lab,
+    ):
+        until(lambda: not lab.set(VOLTS, 5, wait="verified", check=False).error, "it heats")
+
+        # Each new process starts, and crashes in its first call.
+        lab.set("hall/pid/target", 666, wait="committed")
+        until(lambda: server.twin.values["volts"] == 0, "the heater is off")

@@ -4,7 +4,7 @@ use crate::commit::{Proposals, commit_and_wait};
 use crate::error::ApiError;
 use crate::pagination::PageBudget;
 use crate::run_records::describe;
-use crate::run_records::outputs::{changed_outputs, claim_result};
+use crate::run_records::outputs::{changed_outputs, claim_result, describe_conflict};
 use crate::services::Services;
 use labkeeper_machine::outage::Work;
 use labkeeper_machine::runs::Run;
@@ -108,6 +108,12 @@ pub async fn get(
         changed_outputs: cluster
             .read(|machine| changed_outputs(machine, run).into_iter().collect()),
         inner_runs: cluster.read(|machine| machine.inner_runs(run).collect()),
+        output_before_inner_run: cluster.read(|machine| {
+            let conflict = machine.output_before_inner_run(run);
+            conflict.map_or_else(String::new, |conflict| {
+                describe_conflict(machine, &conflict)
+            })
+        }),
         feature_level: cluster.read(|machine| machine.feature_level().number()),
         reassertion_index: reassertion_index.unwrap_or_default(),
         forced_output: forced_output.unwrap_or_default(),

@@ -43,6 +43,7 @@ from ._rpc._wire import Message, enum_name, from_value
 from .driver._declarations._class import Driver, Kept, Tag, Value, may_be_hidden, members, tag
 from .driver._execution._actor_errors import ActorErrors
 from .driver._execution._blocking import redirect_sleep
+from .driver._execution._clock_reads import report_clock_reads
 from .driver._execution._port import ConfigError
 from .driver._execution._transactions import Transactions
 from .errors import LabError, Rejected, Superseded, Unreachable
@@ -478,9 +479,9 @@ class _Runnable(Computed):
         self._lab.on_outcome = cast(ProgramLab, self.lab).on_outcome = self._on_outcome
         self._lab.on_measure = cast(ProgramLab, self.lab).on_measure = self._on_measure
         self._lab.on_measured = cast(ProgramLab, self.lab).on_measured = self._on_measured
-        self._lab.on_read = cast(ProgramLab, self.lab).on_read = self._on_read
-        self._lab.on_set = cast(ProgramLab, self.lab).on_set = self._on_set
-        self._used_devices = UsedDevices(self._hello.device)
+        self._lab.on_read = cast(ProgramLab, self.lab).on_read = self.__on_read
+        self._lab.on_set = cast(ProgramLab, self.lab).on_set = self.__on_set
+        self.__used_devices = UsedDevices(self._hello.device)
         self._driver_thread = threading.current_thread()
         self._stored_at: dict[str, float] = {}
         self._worker = worker
@@ -502,18 +503,24 @@ class _Runnable(Computed):
         self._note_request(request)
         run = self._active_run
         if run and threading.current_thread() is not self._driver_thread:
-            self._used_devices.note(request)
+            self.__used_devices.note(request)
         return run.before_request(request) if run else request
 
-    def _on_read(self, method: str, read: partial[Any]) -> Any:
+    # A released class may have any name with one underscore, so newer ones have two.
+
+    def __on_read(self, method: str, read: partial[Any]) -> Any:
         run = self._active_run
         return run.read_or_replay(method, read) if run else read()
 
-    def _on_set(self, tag: str, value: Any) -> Outcome | None:
+    def __on_set(self, tag: str, value: Any) -> Outcome | None:
         run = self._active_run
         return run.before_set(tag, value) if run else None
 
-    def _on_sleep(self, duration_s: float, sleep: Callable[[float], None]) -> None:
+    def __on_clock_read(self, function: str) -> None:
+        if run := self._active_run:
+            run.note_clock_read(function)
+
+    def __on_sleep(self, duration_s: float, sleep: Callable[[float], None]) -> None:
         if run := self._active_run:
             run.sleep_plainly(duration_s, sleep)
         else:
@@ -596,7 +603,8 @@ class _Runnable(Computed):
 
         The checkpoint is committed before a run's first step, and again before `running` is reset.
         """
-        redirect_sleep(self._on_sleep)
+        redirect_sleep(self.__on_sleep)
+        report_clock_reads(self.__on_clock_read)
 
         ending: tuple[str, str] | None = None
         while True:
@@ -649,7 +657,7 @@ class _Runnable(Computed):
                 run._fail(verdict.failure)
 
         if not is_resumed:
-            self._used_devices.clear()
+            self.__used_devices.clear()
         self._lab._session.open_runs = int(run.has_axes)
         self._checkpoint_error, self._active_run = "", run
         return run.execute()

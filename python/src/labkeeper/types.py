@@ -219,7 +219,7 @@ class Reading(Arithmetic):
         Examples:
             >>> spectrum = lab.measure("hall/spec/spectrum")
             >>> spectrum.with_value(spectrum - spectrum).to_numpy().tolist()
-            [0.0, 0.0, 0.0]
+            [0, 0, 0]
         """
         if self.is_array:
             value = importlib.import_module("numpy").asanyarray(value)

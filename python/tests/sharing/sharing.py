@@ -2,6 +2,7 @@
 
 import ctypes
 import enum
+import logging
 import os
 import time
 
@@ -32,6 +33,10 @@ class Source(Driver):
     def level(self) -> float:
         return float(self.link.ask("gate?"))
 
+    @action
+    def reset(self) -> None:
+        self.link.ask("volts 0")
+
     @tag(poll="1min")
     def is_idle(self) -> bool:
         return not float(self.link.ask("volts?"))
@@ -43,6 +48,11 @@ class Hold(Procedure):
     volts = Kept(1.0)
     output = Kept(1.0)
     go = Kept(False)
+    declares = Kept(False)
+
+    @property
+    def held_outputs(self):
+        return [VOLTS] if self.declares else []
 
     def run(self) -> None:
         self.set(OUTPUT, self.output)
@@ -53,7 +63,7 @@ class Hold(Procedure):
 
     def cleanup(self) -> None:
         self.set(VOLTS, 0)
-        self.call(self.lab.set, OUTPUT, 0, wait="verified")
+        self.call(lambda: self.lab.set(OUTPUT, 0, wait="verified").state)
 
 
 class Late(Procedure):
@@ -73,6 +83,8 @@ class Late(Procedure):
         self.set(VOLTS, 7)
 
     def cleanup(self) -> None:
+        if not self.shares:
+            self.call_action("hall/source/reset")
         self.set(VOLTS, 0)
 
 
@@ -84,9 +96,10 @@ class Released(Program):
 
 class Night(Procedure):
     fails = Kept(False)
+    go = Kept(True)
 
     def inner(self) -> None:
-        run = self.lab.start_run("hall/first", key=f"night/{self.run_record()}")
+        run = self.lab.start_run("hall/first", queue=True, key=f"night/{self.run_record()}")
         if self.fails:
             self.lab.until(VOLTS, near=1, within=0)
             raise RuntimeError("no helium")
@@ -94,6 +107,7 @@ class Night(Procedure):
 
     def run(self) -> None:
         self.set(VOLTS, 5)
+        self.until("hall/night/go")
         self.call(self.inner)
 
     def cleanup(self) -> None:
@@ -112,7 +126,11 @@ class Odd(Procedure):
         elif self.form == "slow call":
             self.call(time.sleep, 50)
         elif self.form == "hash":
-            self.record(hash=str(hash("text")))
+            for _ in self.with_progress([1]):
+                logging.getLogger("odd").warning("%s", self.lab["hall/source"].volts.get())
+                self.record(hash=str(hash("text")))
+        elif self.form == "clock":
+            self.record(at=time.monotonic())
         else:
             self.until("hall/source/is_idle", timeout="1s")
 
@@ -135,6 +153,8 @@ class Pid(Actor):
     def control(self) -> None:
         self.calls += 1
         self.target = self.target
+        if self.target == 666:
+            os._exit(1)
         if self.target < 0:
             raise ArithmeticError("a negative target")
 
@@ -147,6 +167,13 @@ class Pid(Actor):
     @action
     def count(self) -> int:
         return self.calls
+
+    @action(timeout="1min")
+    def hold_idle(self):
+        self.phase = Phase.IDLE
+        while self.phase is Phase.IDLE:
+            time.sleep(0.05)
+            yield "idle"
 
     @action
     def halt(self) -> None:

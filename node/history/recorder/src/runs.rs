@@ -308,9 +308,10 @@ impl RunStore {
             (deleted, (!is_same_cluster).then_some(unlisted.as_path())),
             (taken, Some(unlisted.as_path())),
         ] {
-            runs.iter()
-                .flat_map(|run| self.files(*run))
-                .try_for_each(|file| self.remove(&file, keep_in))?;
+            for file in runs.iter().flat_map(|run| self.files(*run)) {
+                // Only the run itself could use its replay table.
+                self.remove(&file, keep_in.filter(|_| !file.run.is_replay_table()))?;
+            }
         }
 
         if is_same_cluster {

@@ -20,6 +20,7 @@ from ._measure import WAIT_MAX_S
 CONFIRM_MIN_S = 2.0
 # The pause after a measurement without a good value, so that a wait does not flood the device.
 _RETRY_S = 1.0
+_UNKNOWN_CALL = "LAB5001"
 
 
 class NewPoll:
@@ -44,10 +45,11 @@ class NewPoll:
 
         try:
             measured = yield from _measure(session, reading.tag, wait_s)
-        except Unreachable:
-            self._unanswered, self._retry_at = reading, clock.monotonic() + _RETRY_S
-            return None
-        except Rejected:
+        except (Unreachable, Rejected) as error:
+            if error.code != _UNKNOWN_CALL:
+                self._unanswered, self._retry_at = reading, clock.monotonic() + _RETRY_S
+                return None
+
             # A node before version 0.3 cannot measure.
             measured = reading
 

@@ -182,8 +182,9 @@ class NewestReading:
         self._watched: Reading | None = None
 
     def prefer(self, reading: Reading) -> None:
-        """Makes a newer reading the initial one."""
-        self._initial, self._is_replaced = reading, False
+        """Makes a newer reading the initial one, until the watch has caught up with it."""
+        self._initial = reading
+        self._is_replaced = self._watched is not None and not _precedes(self._watched, reading)
 
     def update(self, watched: Reading | None, site_time: float) -> Reading | None:
         self._watched = self._watched if watched is None else watched

@@ -99,6 +99,11 @@ class CommandSteps(OutputClaims):
         with self._entering("self.call_action()"):
             _level(wait)
             entry = self._reach("action", tag, [tag, to_plain(value), to_plain(arguments)])
+
+            is_new = entry.state == "running" and not entry.page
+            if is_new and self._log.is_in_cleanup and self._claim(tag, None) is Claim.SKIP:
+                self._journal_end(entry)
+                return None
             return self._complete(entry, send, wait)
 
     def _await_lost_output(self, tag: str, value: object) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from .._formats._time import seconds
 from .._programs._journal import POLL_EVERY_S
+from .._programs._run_state import Failed
 from ..errors import LabError
 from ._sequence import SequencedRun
 
@@ -28,11 +29,18 @@ class InnerRuns(SequencedRun):
             self._await_inner_runs()
 
     def _interrupt_wait_for(self, run: int) -> None:
-        """Lets a stop end `lab.wait_run` for an inner run, which would wait for its whole work."""
-        if self._is_in_cleanup() or not self.has_site_outputs or not self._is_ending_early():
+        """Lets a stop end `lab.wait_run` for an inner run, which would wait for its whole work.
+        It also ends a wait that could last for ever.
+        """
+        if not self.has_site_outputs:
             return
-        if run in self.journal.read_local_status().inner_runs:
-            self._check_stop()
+        status = self.journal.read_local_status()
+        if run not in status.inner_runs:
+            return
+
+        self._check_stop()
+        if output := status.output_before_inner_run:
+            raise Failed(f"an inner run is queued behind a run that waits for {output}")
 
     def _stop_all(self, runs: list[int]) -> bool:
         """Returns whether all of them are stopping."""

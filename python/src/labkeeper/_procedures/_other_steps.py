@@ -80,9 +80,22 @@ class OtherSteps(SequencedRun):
             if duration_s >= SHORT_SLEEP_S:
                 self._log.save()
 
+            # The step after it may switch something off, also after the `cleanup_timeout`.
+            if self._log.is_in_cleanup:
+                sleep(duration_s)
+                return
+
             end = self._lab._monotonic() + duration_s
             while (left := end - self._lab._monotonic()) > 0:
                 self._pause(left)
+
+    def note_clock_read(self, function: str) -> None:
+        is_own_call = self._is_between_steps and not self._lab.is_executing()
+        if is_own_call and self._log.format != FIRST_FORMAT:
+            self.record.warn_once(
+                "the run reads the clock outside a step",
+                f" (time.{function}), so a restart can change its result; use self.elapsed()",
+            )
 
     def until(
         self, tag: str, condition: Condition, lasting: Duration, timeout: Duration | None

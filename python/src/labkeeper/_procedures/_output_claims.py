@@ -95,15 +95,18 @@ class OutputClaims(SequencedRun):
         self._lab._pause(POLL_EVERY_S)
 
     def _claim_for_cleanup(self, tag: str, value: Any) -> Claim:
-        """It asks also for an output that the run holds, because another run may share it."""
+        """It asks also for an output that the run holds, because another run may share it.
+        `value` is None for an action.
+        """
         while (result := self.journal.claim(tags=[tag], is_cleanup=True)).state == "outdated":
             pass
         if result.state == "held":
             return Claim.SET
 
-        setpoint = self._lab.read(tag).setpoint
+        action = f"{tag}, because of " if value is None else ""
+        setpoint = None if value is None else self._lab.read(tag).setpoint
         if setpoint is None or _to_wire(value) is None or setpoint.value != value:
-            self.record.warn_once(f"the cleanup has skipped {result.conflict}")
+            self.record.warn_once(f"the cleanup has skipped {action}{result.conflict}")
         return Claim.SKIP
 
 

@@ -87,6 +87,9 @@ class ProcedureRun(CommandSteps, ReadSteps, OtherSteps, InnerRuns):
             # The run has not begun, so it has nothing to clean up.
             return self._conclude(self._failure, "", is_stopped=True)
 
+        if not self._log.stored_count and (ending := self._await_declared_outputs()):
+            return ending
+
         self._cause, report = ("", "") if skips_run else self._call(self._procedure.run, "run")
         if start := self._log.stored_cleanup_start:
             # The error may have come from outside the steps, so that the replay has not raised it.
@@ -107,6 +110,16 @@ class ProcedureRun(CommandSteps, ReadSteps, OtherSteps, InnerRuns):
         )
         failure = "; ".join(filter(None, [self._failure, *causes]))
         return self._conclude(failure, report + cleanup_report, is_stopped=is_stopped)
+
+    def _await_declared_outputs(self) -> tuple[str, str] | None:
+        """Ends a run that does not get them. It has not begun, so it has nothing to clean up."""
+        try:
+            self.hold_declared_outputs()
+        except _Stopped:
+            return self._conclude(self._failure, "", is_stopped=True)
+        except Exception as error:
+            return self._conclude(*describe_failure(error), is_stopped=False)
+        return None
 
     def _read_last_position(self) -> None:
         """Only a run that records again must have its rows, so they may be out of reach."""
@@ -147,9 +160,6 @@ class ProcedureRun(CommandSteps, ReadSteps, OtherSteps, InnerRuns):
         failure = "", ""
         try:
             _check_has_no_parameters(method, name)
-            if not self._has_left_run and not self._is_ending_early():
-                self.hold_declared_outputs()
-
             self._is_between_steps = True
             reject_unexecuted(method(), name)
         except _Stopped:

@@ -111,6 +111,9 @@ class BaseRun(RunRows, RunWaits):
         self._warn_of_plain_sleep(duration_s)
         sleep(duration_s)
 
+    def note_clock_read(self, function: str) -> None:
+        """Is called when the thread of the run reads a clock of the module `time`."""
+
     def _warn_of_plain_sleep(self, duration_s: float) -> None:
         if duration_s > _PLAIN_SLEEP_MAX_S:
             self.record.warn_once(

@@ -22,6 +22,8 @@ class FastTimer:
         self._actor, self._name, self._method, self._every_s = actor, name, method, every_s
         self.running_due: float | None = None
         """The due time that the first expiry has assigned. Another one stops the calls."""
+        self.has_been_called = False
+        """Whether a call has ended in this process."""
         self._error, self._failed_at = "", -math.inf
 
     def start(self) -> None:
@@ -38,14 +40,14 @@ class FastTimer:
         while True:
             time.sleep(self._every_s - time.monotonic() % self._every_s)
             if self.is_running():
-                self._actor._event_queue.call_soon(self._name, self._call)
+                self._actor._labkeeper_events.call_soon(self._name, self._call)
 
     def _call(self) -> None:
         if not self.is_running():
             return
 
         try:
-            with self._actor._event_queue.transaction():
+            with self._actor._labkeeper_events.transaction():
                 self._method(self._actor)
         except Interrupted:
             raise
@@ -54,3 +56,4 @@ class FastTimer:
             if text != self.problem():
                 traceback.print_exception(error)
             self._error, self._failed_at = text, time.monotonic()
+        self.has_been_called = True

@@ -4,12 +4,13 @@ state (`RunService`).
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import json
 import os
 import threading
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial, wraps
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, cast
@@ -55,6 +56,18 @@ _WAIT_MS_MAX = 100 * 365 * 86_400_000
 # Two readings of the site time that differ by more than this have a correction between them. The
 # site ignores smaller clock steps.
 _TIME_STEP_MIN_S = 2.0
+
+
+_client_calls = threading.local()
+
+
+@contextlib.contextmanager
+def _inside_client() -> Iterator[None]:
+    _client_calls.depth = getattr(_client_calls, "depth", 0) + 1
+    try:
+        yield
+    finally:
+        _client_calls.depth -= 1
 
 
 class ProgramLab(Lab):
@@ -145,8 +158,13 @@ class ProgramLab(Lab):
 
     set_and_measure = cast("SetAndMeasure", _set_each_and_measure)
 
+    def is_executing(self) -> bool:
+        """Whether the calling thread is inside a client, and not in the program's own code."""
+        return getattr(_client_calls, "depth", 0) > 0
+
     def _monotonic(self) -> float:
-        return self._session.nodes.clock.monotonic()
+        with _inside_client():
+            return self._session.nodes.clock.monotonic()
 
     def _pause(self, seconds: float) -> None:
         """Waits for `seconds`, or for less. The caller checks for a stop, and calls again."""
@@ -173,7 +191,8 @@ class ProgramLab(Lab):
     def _execute(self, plan: Plan[T]) -> T:
         outcome: object = None
         try:
-            outcome = result = self._drive(plan)
+            with _inside_client():
+                outcome = result = self._drive(plan)
             return result
         except LabError as error:
             outcome = error.command

@@ -18,7 +18,7 @@ import threading
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import Any, overload
+from typing import Any, cast, overload
 
 from .._formats._time import Duration, seconds
 from .._plans._commands import MAILBOX_S
@@ -37,6 +37,9 @@ _CHECK_EVERY_S = 0.02
 _FAST_BELOW_S = 1.0
 # The shortest period. A measurement and a command through the site take up to a third of it.
 _EVERY_MIN_S = 0.1
+# A value that changes all the time is stored this often, like that of a timer of 1 s. The few
+# changes of a state machine are stored at once.
+_STORE_EVERY_S, _STORES_AT_ONCE = 1.0, 5
 # The longest pause after a failed expiry. It keeps a timer that fails for a day below 10,000
 # entries of the audit log. A shorter period applies instead, and adds no more entries than usual.
 _RETRY_S = 10.0
@@ -260,10 +263,13 @@ class TimerThread:
             for name, member in self._timers.items()
             if member.is_fast
         }
-        self._pause_checked_at = -math.inf
+        # The timers that were due when this process began, and whose method has not ended since.
+        self._untried: set[str] = set()
+        self._pause_checked_at = self._stores_paid_at = -math.inf
         self._thread = threading.Thread(target=self._run, name="timers", daemon=True)
 
     def start(self) -> None:
+        self._untried = {name for name in self._timers if getattr(self._actor, name).remaining == 0}
         if self._timers or STORE_ACTION in members(type(self._actor)):
             self._thread.start()
         for fast in self.fast.values():
@@ -271,6 +277,12 @@ class TimerThread:
 
     def is_current(self) -> bool:
         return threading.current_thread() is self._thread
+
+    def has_failed(self) -> bool | None:
+        """Returns None while that is unknown. A method that crashes each process never fails."""
+        if self.problem():
+            return True
+        return None if self._untried else False
 
     def problem(self) -> str:
         errors = {name: error for name, (error, _) in self._failures.copy().items()}
@@ -289,6 +301,8 @@ class TimerThread:
                 is_local = name in self.fast and self.fast[name].is_running()
                 if is_local or getattr(self._actor, name).remaining != 0:
                     self._failures.pop(name, None)
+                    if not is_local or self.fast[name].has_been_called:
+                        self._untried.discard(name)
                 elif self._may_retry(name):
                     self._send_expiry(name)
 
@@ -298,12 +312,19 @@ class TimerThread:
     def _store_changes(self) -> None:
         if not self._actor._transactions.unstored:
             self._failures.pop(STORE_ACTION, None)
-        elif self._may_retry(STORE_ACTION):
+        elif self._may_retry(STORE_ACTION) and self._take_store_turn():
             self._send(STORE_ACTION, True, "a kept tag has changed", _FAST_BELOW_S)
 
         # An actor without timers has only the alarm of its subscriptions.
         error, _ = self._failures.get(STORE_ACTION, ("", 0))
-        self._actor._event_queue.report(STORE_ACTION, error)
+        self._actor._labkeeper_events.report(STORE_ACTION, error)
+
+    def _take_store_turn(self) -> bool:
+        now = time.monotonic()
+        if now < self._stores_paid_at - (_STORES_AT_ONCE - 1) * _STORE_EVERY_S:
+            return False
+        self._stores_paid_at = max(self._stores_paid_at, now) + _STORE_EVERY_S
+        return True
 
     def _pause_fast_timers(self) -> None:
         """A correction of the time can pause an actor whose process goes on."""
@@ -354,6 +375,9 @@ class TimerThread:
         else:
             self._failures.pop(name, None)
 
+        if name not in self.fast:
+            self._untried.discard(name)
+
 
 def add_store_action(cls: Any) -> None:
     """Adds the action that stores local transactions, if an actor's class can have any."""
@@ -379,9 +403,9 @@ def _now(actor: Any) -> float:
     return float(actor.lab._execute(session.nodes.site_time(session.until())))
 
 
-def _timer_failed(actor: Any) -> bool:
+def _timer_failed(actor: Any) -> bool | None:
     """Whether a timer is due, and its method has failed or could not be called"""
-    return bool(actor._timers.problem())
+    return cast("bool | None", actor._timers.has_failed())
 
 
 def _timer_error(actor: Any) -> str:

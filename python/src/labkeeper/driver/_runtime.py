@@ -417,6 +417,10 @@ class Runtime:
                 "with the node's version"
             )
         replace_sleep()
+        if hello.link == "none":
+            from ._execution._clock_reads import watch_clocks
+
+            watch_clocks()
         if hello.has_guard and (node := self._port.peer()):
             _serial_lock.join_node(node, self._on_serial_port_locked)
         cls = Code(self._folder).load(hello.class_name)
@@ -455,7 +459,7 @@ class Runtime:
         vars(self._driver).update(
             _subscription_error=self._events.problem,
             _transactions=self._transactions,
-            _event_queue=self._events,
+            _labkeeper_events=self._events,
         )
         vars(self._driver).update(_long_setters=self._long_setters)
         self._provide_link(hello)
@@ -553,7 +557,7 @@ class Runtime:
         _check_not_late(begin_by)
         with self._guard.requested(member):
             if isinstance(member, Kept):
-                vars(self._driver)[write.tag] = member.plain(from_value(write.value))
+                vars(self._driver)[write.tag] = member._to_stored(from_value(write.value))
                 self._transactions.drop_unstored(write.tag)
                 if write.is_safe:
                     self._transactions.keep_safe(write.tag)

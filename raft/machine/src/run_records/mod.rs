@@ -373,7 +373,7 @@ impl Machine {
             }
         }
         self.run_records.deadlines.remove(&id);
-        self.run_records.outputs.remove(&id);
+        self.release_outputs(id);
 
         let message = self.stored(message, DETAIL_LEN_MAX);
         let now = self.time;

@@ -80,26 +80,43 @@ impl Machine {
         self.find_conflict(run, &outputs.awaited, false)
     }
 
-    /// Returns the outputs to which someone else has given another value than a run has, each with
-    /// the run's value and the present setpoint.
-    pub fn changed_outputs(&self, run: u64) -> Vec<(&TagPath, &Value, &Setpoint)> {
-        let Some((outputs, record)) = self.outputs_of_run(run).zip(self.run_record(run)) else {
-            return Vec::new();
-        };
-        let own_name = match (&record.segment, &record.program) {
-            (Some(segment), Some(program)) => format!("program {segment}/{program}"),
-            _ => String::new(),
-        };
+    /// Returns an output for which a run would wait although it may not, because its inner run is
+    /// queued behind a waiting run. The run itself may hold that output.
+    pub fn output_before_inner_run(&self, run: u64) -> Option<Conflict> {
+        let awaited = self.inner_runs(run).find_map(|inner| {
+            let record = self.run_record(inner)?;
+            let current = self.current_run(record.program.as_ref()?)?;
+            self.awaited_output(current.id)
+                .filter(|_| record.state == RunState::Queued)
+        });
+        awaited.filter(|_| !self.may_wait(run))
+    }
 
-        // A run that stops its own ramp has changed the setpoint itself.
+    /// Returns the outputs to which someone else has given another value than a run or its callers
+    /// have, each with the run's value and the present setpoint.
+    pub fn changed_outputs(&self, run: u64) -> Vec<(&TagPath, &Value, &Setpoint)> {
+        let mut seen = BTreeSet::new();
         let mut changed = Vec::new();
-        for (tag, value) in &outputs.values {
-            if let Some(setpoint) = self.setpoints.get(tag)
-                && setpoint.value != *value
-                && setpoint.actor != own_name
-                && !is_undelivered(setpoint.state)
-            {
-                changed.push((tag, value, &**setpoint));
+
+        for id in self.with_callers(run) {
+            let Some((outputs, record)) = self.outputs_of_run(id).zip(self.run_record(id)) else {
+                continue;
+            };
+            let own_name = match (&record.segment, &record.program) {
+                (Some(segment), Some(program)) => format!("program {segment}/{program}"),
+                _ => String::new(),
+            };
+
+            // A run that stops its own ramp has changed the setpoint itself.
+            for (tag, value) in &outputs.values {
+                if seen.insert(tag)
+                    && let Some(setpoint) = self.setpoints.get(tag)
+                    && setpoint.value != *value
+                    && setpoint.actor != own_name
+                    && !is_undelivered(setpoint.state)
+                {
+                    changed.push((tag, value, &**setpoint));
+                }
             }
         }
         changed
@@ -191,6 +208,18 @@ impl Machine {
         }
     }
 
+    /// Hands the outputs of an ending run to its caller, whose next inner run may rely on them.
+    pub(super) fn release_outputs(&mut self, run: u64) {
+        let caller = self.with_callers(run).get(1).copied();
+        let ended = self.run_records.outputs.remove(&run);
+
+        if let Some((caller, mut ended)) = caller.zip(ended) {
+            let outputs = self.run_records.outputs.entry(caller).or_default();
+            outputs.held.append(&mut ended.held);
+            outputs.values.append(&mut ended.values);
+        }
+    }
+
     /// Records that a program's run has started the run of this request.
     pub(crate) fn record_inner_run(&mut self, program: &Name, request: &CommandId) {
         let Some(caller) = self.run_with_outputs(program) else {
@@ -212,10 +241,25 @@ impl Machine {
 
     /// The command for an unknown tag fails by itself.
     fn claimed_outputs(&self, program: &Name, claim: &OutputClaim) -> BTreeSet<TagPath> {
-        let tags = claim.tags.iter();
-        tags.filter(|tag| self.is_output(program, tag))
-            .cloned()
-            .collect()
+        let mut outputs = BTreeSet::new();
+        for tag in &claim.tags {
+            if self.is_output(program, tag) {
+                outputs.insert(tag.clone());
+            } else if claim.is_cleanup && !self.has_commanded(program, tag.device()) {
+                // The action of a cleanup has nothing to undo on such a device, and could change
+                // any of its outputs.
+                let held = self.run_records.outputs.values().flat_map(|run| &run.held);
+                outputs.extend(held.filter(|held| held.device() == tag.device()).cloned());
+            }
+        }
+        outputs
+    }
+
+    fn has_commanded(&self, program: &Name, device: &str) -> bool {
+        self.outages.programs.get(program).is_some_and(|sent| {
+            let mut commands = sent.commands.iter();
+            commands.any(|(tag, id)| tag.device() == device && *id != NO_COMMAND)
+        })
     }
 
     /// Another program resets its tag `running` itself.
@@ -317,7 +361,10 @@ impl Machine {
         for (id, other) in others.filter(|(id, _)| !own_runs.contains(id)) {
             let is_needed_by_other = |tag: &TagPath| {
                 let is_held = other.held.contains(tag);
-                let is_shared = other.shared.contains(tag);
+
+                // A run does not need a value that the holder has replaced.
+                let present = self.setpoints.get(tag).map(|setpoint| &setpoint.value);
+                let is_shared = other.shared.contains(tag) && other.values.get(tag) == present;
                 if is_cleanup {
                     return is_held || is_shared;
                 }

@@ -25,6 +25,7 @@ from ..._rpc._core import Call, OpenStream, Plan, ReadStream, Sleep
 from ..._rpc._wire import Message, _types, from_value, pb
 from .._declarations._class import Kept, Tag, Value, complete, members
 from .._execution._port import ConfigError
+from .._links._link import DeviceError
 from ._simulated_time import simulated_time
 from ._simulation import DEVICE, START_UNIX_S, SimulatedSite, Simulation, Write
 
@@ -123,7 +124,7 @@ class _Trial:
                 f"the run is still at {self._step_at_limit!r} at its time_limit; {remedy}"
             ) from limit
         kept = {
-            name: getattr(self._program, name)
+            name: self._kept_value(name)
             for name in _kept_names(self.scenario.cls)
             if name not in ("running", "progress")
         }
@@ -137,6 +138,13 @@ class _Trial:
             rows=self.site.rows(),
             warning=self._warning,
         )
+
+    def _kept_value(self, name: str) -> Any:
+        try:
+            return getattr(self._program, name)
+        except DeviceError:
+            # An invalid list or name has failed the run, and stays a text.
+            return vars(self._program)[name]
 
     def _run_process(self) -> tuple[str, str] | None:
         program = self._program = self.scenario.cls(**self.scenario.settings)
@@ -178,9 +186,14 @@ class _Trial:
             return contextlib.nullcontext()
 
         def sleep(duration_s: float) -> None:
-            program._on_sleep(duration_s, self.advance)
+            if run := program._active_run:
+                run.sleep_plainly(duration_s, self.advance)
 
-        return simulated_time(type(program), self.site.simulation, sleep)
+        def on_read(function: str) -> None:
+            if run := program._active_run:
+                run.note_clock_read(function)
+
+        return simulated_time(type(program), self.site.simulation, sleep, on_read)
 
     def deliver_setpoint(self, tag: str) -> None:
         """Writes the setpoint of a kept tag to the process, as its node does."""

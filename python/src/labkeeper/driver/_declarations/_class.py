@@ -397,7 +397,8 @@ class Kept(Member, Generic[T]):
         super().__init__(str if self._format else type(default), declared)
         self.default: Any = self._format.to_text(default) if self._format else default
 
-        if self.keys.pop("duration", type(default) is str and is_duration(default)):
+        is_text = isinstance(default, str) and not self._format
+        if self.keys.pop("duration", is_text and is_duration(str(default))):
             self.keys["duration"] = True
 
     def plain(self, value: Any) -> Value | None:
@@ -407,6 +408,13 @@ class Kept(Member, Generic[T]):
             except TypeError as error:
                 raise TypeError(f"{self.name} cannot be {reprlib.repr(value)}: {error}") from None
         return super().plain(value)
+
+    def _to_stored(self, setpoint: Any) -> Value | None:
+        """Checks a user's setpoint. Clients compare a member by its name, so it has no alias."""
+        plain = self.plain(setpoint)
+        if isinstance(self._format, EnumFormat) and (name := self._typed(plain).name) != plain:
+            raise DeviceError(f"{self.name} cannot be {plain!r}: write it as {name}")
+        return plain
 
     def _typed(self, value: Any) -> Any:
         if not self._format:

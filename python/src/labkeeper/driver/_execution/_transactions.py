@@ -101,6 +101,10 @@ class Transactions:
         finally:
             (self._assigned, self._ends_at), self._step_thread = outer, None
 
+        # An action between two steps must not bring back its older values.
+        if self._assigned:
+            self._assigned = {n: value for n, value in self._assigned.items() if n not in assigned}
+
         merged = self.unstored | assigned
         self.unstored = {name: new for name, new in merged.items() if new != self._stored(name)}
 

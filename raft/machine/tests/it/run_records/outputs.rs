@@ -227,6 +227,35 @@ fn inner_run_may_use_the_outputs_of_its_caller_but_not_of_another_inner_run() {
     assert_eq!(Vec::from_iter(bench.0.machine.inner_runs(outer)), inner);
 }
 
+#[test]
+fn cleanup_switches_off_what_a_sharing_run_has_not_asked_for() {
+    let mut bench = Bench::new();
+    bench.start(0, "ann");
+    bench.start(1, "ann");
+    bench.set(0, VOLTS, 0.0);
+    assert_eq!(bench.set(1, VOLTS, 0.0), ClaimState::Shared);
+
+    bench.set(0, VOLTS, 9.0);
+    assert_eq!(bench.clean_up(0, VOLTS), ClaimState::Held);
+}
+
+#[test]
+fn caller_keeps_the_outputs_of_an_inner_run_for_the_next_one() {
+    let mut bench = Bench::new();
+    let outer = bench.start(0, "ann");
+    bench.start(1, PROGRAMS[0].1);
+    bench.set(1, VOLTS, 4.0);
+    bench.end(1);
+
+    let next = bench.start(1, PROGRAMS[0].1);
+    bench.start(2, "bob");
+    let awaited = ClaimState::Awaited(conflict(VOLTS, outer));
+    assert_eq!(bench.set(2, VOLTS, 1.0), awaited);
+
+    bench.write("bob", VOLTS, 2.0);
+    assert_eq!(bench.0.machine.changed_outputs(next).len(), 1);
+}
+
 proptest! {
     /// The oracle knows only which run has written what.
     #[test]
