@@ -15,6 +15,8 @@ FROM_PLAN = re.compile(r"\b(_call|_loop|_batches|_blocking|_awaitable)\((_\w+\.\
 # These results differ from the annotation of the plan.
 RESULTS = {"_loop": "Iterator[Update]", "_batches": "Iterator[Batch]"}
 READINGS = "Reading | Readings"
+# The reference shows one name for each thing.
+OLDER_NAMES = {"Tag": "run", "AsyncTag": "run", "Ramp": "hold"}
 
 
 class Methods(griffe.Extension):
@@ -32,6 +34,8 @@ class Methods(griffe.Extension):
                     plan = pkg[f"{plan_path}.{plan_name}"]
                     cls.set_member(name, method(member, found[1], plan))
             hide_private_parameters(cls)
+            if OLDER_NAMES.get(cls.name) in cls.members:
+                cls.del_member(OLDER_NAMES[cls.name])
         for module in (pkg, pkg["aio"]):
             module.exports = sorted(
                 module.exports or (), key=lambda name: (name != "connect", name != "Lab")
@@ -69,7 +73,7 @@ def method(attribute: griffe.Attribute, wrapper: str, plan: griffe.Function) -> 
         lineno=attribute.lineno,
         parent=attribute.parent,
     )
-    link = f"[`Lab.{plan.name}`][labkeeper.Lab.{plan.name}]"
+    link = f"[`Lab.{attribute.name}`][labkeeper.Lab.{attribute.name}]"
     if is_of_tag:
         function.docstring = griffe.Docstring(
             f"Calls {link} with this tag as its first argument.", parent=function
