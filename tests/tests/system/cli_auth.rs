@@ -33,9 +33,12 @@ async fn cli_sends_no_credentials_to_an_untrusted_site() -> anyhow::Result<()> {
         .await?
         .expect_error("labkeeper login")?;
     let socket = cluster.nodes[0].admin_sock().display().to_string();
-    bob.run(&socket, &["history", "verify"])
+    let history = bob
+        .run(&socket, &["history", "verify"])
         .await?
-        .expect_error("proof_needed")?;
+        .with_code(0)?
+        .out;
+    ensure!(history.starts_with("lab-a: all "), "{history}");
     let audit = bob
         .run(&socket, &["audit", "verify"])
         .await?
