@@ -202,7 +202,9 @@ def test_failed_cleanup_is_reported_before_the_program_is_removed(bench):
 
 
 def test_program_that_does_not_answer_is_removed_only_with_accept_loss(bench):
-    run = bench.start()
+    # The node replaces a frozen process after 5 s. The pause keeps the new one from finishing the
+    # cleanup before the second attempt.
+    run = bench.start(pause=True)
     pid = bench.lab.read(f"{TIDY}/pid").value
     os.kill(pid, signal.SIGSTOP)
     try:
