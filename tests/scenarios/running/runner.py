@@ -8,6 +8,7 @@ import time
 from collections import defaultdict
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from datetime import datetime
+from http import HTTPStatus
 from pathlib import Path
 from zoneinfo import ZoneInfo
 
@@ -212,6 +213,11 @@ class _Run:
         await self.receiver.listen()
         for route in self.tables["notify"].values():
             route["webhook"] = self.receiver.url
+
+        # Routes with one URL share a receiver, and so its outage. A refusal concerns one route.
+        for event in self.plan.events:
+            if event.kind == Kind.BREAK_ROUTE and event.value == HTTPStatus.SERVICE_UNAVAILABLE:
+                self.tables["notify"][BROKEN_ROUTE]["webhook"] += BROKEN_ROUTE
 
         for name in self.plan.equipment():
             self.benches[name] = Bench(name, self.tables, self.plan.events, self.clock)

@@ -59,6 +59,9 @@ struct Entry<'a> {
     /// Whether it waits for a retry, and this node may send it before that.
     may_be_early: bool,
     is_in_flight: bool,
+    /// Whether its last failure needs a user's correction. That says nothing about the receiver's
+    /// capacity.
+    is_refused: bool,
     failed_at: Option<Timestamp>,
 }
 
@@ -81,7 +84,7 @@ impl<'a> Entry<'a> {
 /// A summary of the notifications that should arrive before another one.
 #[derive(Clone, Copy, Default)]
 struct Ahead {
-    /// Whether one of them has failed before.
+    /// Whether one of them has failed for a reason that may pass.
     has_backlog: bool,
     /// Whether this node is sending one of them.
     is_sending: bool,
@@ -142,6 +145,7 @@ pub(super) fn notifications<'a>(
         };
         let is_in_flight = in_flight.contains(&pending.number);
         let failure = failure_of(pending.number);
+        let is_refused = failure.is_some_and(|failure| failure.is_permanent);
 
         // The leader knows nothing of a follower's early request, and could overtake it.
         let may_be_early = pending.open_attempt.is_none()
@@ -149,7 +153,7 @@ pub(super) fn notifications<'a>(
             && (node.is_leader || !route.resolved)
             && !is_in_flight
             && pending.attempts > 0
-            && !failure.is_some_and(|failure| failure.is_permanent);
+            && !is_refused;
         let pause_ends = failure
             .and_then(|failure| failure.pause_ends)
             .filter(|_| may_be_early);
@@ -165,6 +169,7 @@ pub(super) fn notifications<'a>(
             counts_from,
             may_be_early,
             is_in_flight,
+            is_refused,
             failed_at: failure.map(|failure| failure.at),
         });
     }
@@ -268,7 +273,7 @@ impl<'e, 'a> Selection<'e, 'a> {
 
             let is_started = self.started.contains(&index);
             let own = Ahead {
-                has_backlog: entry.pending.attempts > 0,
+                has_backlog: entry.pending.attempts > 0 && !entry.is_refused,
                 is_sending: entry.is_in_flight || is_started,
                 first_waiting: (entry.may_be_early && !is_started).then_some(index),
                 failed_at: entry.failed_at,

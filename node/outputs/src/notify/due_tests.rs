@@ -116,6 +116,22 @@ fn notification_that_keeps_failing_blocks_no_other() {
 }
 
 #[test]
+fn retry_of_a_refused_notification_delays_no_new_one() {
+    let new = PendingNotification {
+        attempts: 0,
+        ..failed(1, Priority::Medium, 10)
+    };
+    let machine = with_outbox(webhook_route(), vec![new, failed(2, Priority::High, 9)]);
+    assert!(started(&machine, 10, &[2], Some((2, failure_at(5)))).is_empty());
+
+    let refusal = LocalFailure {
+        is_permanent: true,
+        ..failure_at(5)
+    };
+    assert_eq!(started(&machine, 10, &[2], Some((2, refusal))), [1]);
+}
+
+#[test]
 fn notification_is_sent_when_the_pause_of_its_receiver_ends() {
     let machine = with_outbox(webhook_route(), high_before_critical());
     let paused = Some((

@@ -113,7 +113,8 @@ async fn send_notifications(
                 .collect()
         });
         for mut delivery in deliveries {
-            if let Some(progress) = partial.remove(&delivery.number) {
+            // The last failure stays known during the retry, because it decides what must wait.
+            if let Some(progress) = partial.get(&delivery.number).cloned() {
                 delivery.progress = DeliveryProgress {
                     posted: progress.posted || delivery.progress.posted,
                     ..progress
