@@ -324,7 +324,7 @@ def test_interrupted_history_query_is_retried_and_keeps_its_gaps():
     fake_site = FakeSite(*[[first]] * 200, FROZEN, [first], [second], [])
     history = fake_site.run(_history.history(fake_site.session, TAG))
     frame = history.to_pandas()
-    assert list(frame.time.astype("int64")) == [10, 15, 20, 25, 30, 35]
+    assert list(frame.time.dt.as_unit("ms").astype("int64")) == [10, 15, 20, 25, 30, 35]
     assert list(frame.value.fillna(-1)) == [1, -1, -1, -1, 3, -1]
     assert list(frame.quality) == [
         "good",

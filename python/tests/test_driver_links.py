@@ -214,10 +214,13 @@ def test_site_check_refuses_a_link_that_cannot_be_shared(tmp_path):
     assert "differs from that of a" in site_check(
         tmp_path, add_device(text, CODE, "b", "Door", "serial:///dev/ttyS0?baud=600")
     )
-    assert "one segment" in site_check(
-        tmp_path,
-        add_device(text, CODE, "b", "Door", "serial:///dev/ttyS0?baud=300", segment="yard"),
-    )
+
+    # Two segments may each have a ttyS0, unless one node would open both.
+    apart = add_device(text, CODE, "b", "Door", "serial:///dev/ttyS0?baud=300", segment="yard")
+    assert not site_check(tmp_path, apart)
+    for segment in ("[segments.hall]", "[segments.yard]"):
+        apart = apart.replace(segment, f'{segment}\nhome = "lab-a"')
+    assert "one segment" in site_check(tmp_path, apart)
 
 
 @pytest.mark.parametrize(

@@ -22,6 +22,9 @@ from labkeeper.driver._links import _address, _serial_lock
 from labkeeper.driver._links._transports import TRANSPORTS
 
 # Without a writable tag, its process has no kill timer.
+# All nodes run on this computer, so each of them has the port.
+NODES = ["lab-a", "lab-b", "lab-c"]
+
 GAUGE = """\
 from labkeeper.driver import Driver, tag
 
@@ -100,7 +103,7 @@ def test_port_follows_its_segment_between_nodes_of_one_computer_and_refuses_anot
     with contextlib.ExitStack() as stack:
         path, text = stack.enter_context(serial_port(line := Line(aV=1, bV=2))), HEAD
         for unit in "ab":
-            keys = {"settings": {"unit": unit}, "timeout": "5s"}
+            keys = {"settings": {"unit": unit}, "timeout": "5s", "attached_to": NODES}
             text = add_device(text, code, unit, "Gauge", f"serial://{path}", **keys)
         site = stack.enter_context(Site(tmp_path / "site", text, node_toml=LONG_LEASE, env=env))
         lab = stack.enter_context(labkeeper.Lab(site.endpoints, timeout=60))

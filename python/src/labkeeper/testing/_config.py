@@ -97,7 +97,8 @@ def simulate(
         elif keys["driver"] in _SIMULATED | _NOT_SIMULATED.keys():
             # Two segments can have one private address for two instruments, but not one gate.
             has_gate = isinstance(fence, dict) and "gate" in fence
-            area = "" if has_gate or keys["driver"] in _NOT_SIMULATED else f"{keys['segment']} "
+            is_site_wide = has_gate or keys["driver"] in _NOT_SIMULATED
+            area = "" if is_site_wide else f"{keys.get('segment')} "
             device["address"] = local(area + keys["address"])
             if protocol := _NOT_SIMULATED.get(keys["driver"]):
                 result.unsimulated[name] = f"there is no simulator for {protocol} devices"
