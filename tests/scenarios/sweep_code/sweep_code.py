@@ -148,7 +148,7 @@ class SweepProcedure(Procedure):
 
             readings = self.measure(self._outputs.values())
             row = {name: readings[path] for name, path in self._outputs.items()}
-            self.record(clock=time.monotonic(), target=target, **row)
+            self.record(clock=self.call(time.monotonic), target=target, **row)
 
 
 class DecayProcedure(SweepProcedure):
