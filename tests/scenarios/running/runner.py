@@ -8,7 +8,6 @@ import time
 from collections import defaultdict
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from datetime import datetime
-from http import HTTPStatus
 from pathlib import Path
 from zoneinfo import ZoneInfo
 
@@ -211,13 +210,9 @@ class _Run:
 
     async def listen(self) -> None:
         await self.receiver.listen()
-        for route in self.tables["notify"].values():
-            route["webhook"] = self.receiver.url
-
-        # Routes with one URL share a receiver, and so its outage. A refusal concerns one route.
-        for event in self.plan.events:
-            if event.kind == Kind.BREAK_ROUTE and event.value == HTTPStatus.SERVICE_UNAVAILABLE:
-                self.tables["notify"][BROKEN_ROUTE]["webhook"] += BROKEN_ROUTE
+        # Routes with one URL count as one receiver, whose backlog delays less urgent messages.
+        for name, route in self.tables["notify"].items():
+            route["webhook"] = self.receiver.url + name
 
         for name in self.plan.equipment():
             self.benches[name] = Bench(name, self.tables, self.plan.events, self.clock)
