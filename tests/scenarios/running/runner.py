@@ -8,6 +8,7 @@ import time
 from collections import defaultdict
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from datetime import datetime
+from http import HTTPStatus
 from pathlib import Path
 from zoneinfo import ZoneInfo
 
@@ -23,6 +24,7 @@ from plan import (
     MAGNET,
     PAGER_ROUTE,
     PROGRAM,
+    REMOTE_ROUTE,
     ROUTE_FAULTS,
     RUN_VARIABLES,
     SEGMENT_ROUTE,
@@ -210,9 +212,16 @@ class _Run:
 
     async def listen(self) -> None:
         await self.receiver.listen()
-        # Routes with one URL count as one receiver, whose backlog delays less urgent messages.
+
+        # Routes with one URL are one receiver. An outage or a cut uplink therefore needs a URL of
+        # its own, while a refusal concerns only the messages of one route.
+        has_outage = any(
+            event.kind == Kind.BREAK_ROUTE and event.value == HTTPStatus.SERVICE_UNAVAILABLE
+            for event in self.plan.events
+        )
         for name, route in self.tables["notify"].items():
-            route["webhook"] = self.receiver.url + name
+            is_elsewhere = name == REMOTE_ROUTE or (name == BROKEN_ROUTE and has_outage)
+            route["webhook"] = self.receiver.url + (name if is_elsewhere else "")
 
         for name in self.plan.equipment():
             self.benches[name] = Bench(name, self.tables, self.plan.events, self.clock)
