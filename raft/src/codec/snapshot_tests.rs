@@ -178,6 +178,7 @@ fn ids_of_messages_round_trip_and_texts_that_resemble_them_stay_texts() {
         let pending = PendingNotification {
             text: message.clone(),
             error: message.clone(),
+            is_refused: true,
             mailed: true,
             open_attempt: Some(OpenAttempt {
                 tried: [labkeeper_model::NodeId(2)].into(),

@@ -145,7 +145,8 @@ pub(super) fn notifications<'a>(
         };
         let is_in_flight = in_flight.contains(&pending.number);
         let failure = failure_of(pending.number);
-        let is_refused = failure.is_some_and(|failure| failure.is_permanent);
+        // The state has no record of an early request.
+        let is_refused = pending.is_refused || failure.is_some_and(|failure| failure.is_permanent);
 
         // The leader knows nothing of a follower's early request, and could overtake it.
         let may_be_early = pending.open_attempt.is_none()

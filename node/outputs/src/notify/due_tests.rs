@@ -33,6 +33,7 @@ fn failed(alarm: u64, priority: Priority, next_s: i64) -> PendingNotification {
         attempts: 1,
         next: at(next_s),
         error: Message::default(),
+        is_refused: false,
         posted: false,
         mailed: false,
         open_attempt: None,
@@ -129,6 +130,21 @@ fn retry_of_a_refused_notification_delays_no_new_one() {
         ..failure_at(5)
     };
     assert_eq!(started(&machine, 10, &[2], Some((2, refusal))), [1]);
+}
+
+#[test]
+fn new_leader_knows_of_a_refusal_without_an_attempt_of_its_own() {
+    let new = PendingNotification {
+        attempts: 0,
+        ..failed(1, Priority::Medium, 10)
+    };
+    let refused = PendingNotification {
+        is_refused: true,
+        ..failed(2, Priority::High, 600)
+    };
+
+    let machine = with_outbox(webhook_route(), vec![new, refused]);
+    assert_eq!(started(&machine, 10, &[], None), [1]);
 }
 
 #[test]

@@ -274,9 +274,10 @@ impl Machine {
             return;
         }
 
+        let is_refused = is_permanent && self.feature_level >= FeatureLevel::Six;
         let Some(pending) = self
             .notifications
-            .reschedule(number, attempt, &error, self.time)
+            .reschedule(number, attempt, &error, is_refused, self.time)
         else {
             return;
         };

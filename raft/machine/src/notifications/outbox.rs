@@ -54,6 +54,9 @@ pub struct PendingNotification {
     /// Why the last attempt failed, or why the delivery was given up; empty before the first
     /// failure.
     pub error: Message,
+    /// Whether the last attempt failed for a cause that a user must correct. From feature level 6
+    /// on.
+    pub is_refused: bool,
     /// Whether the webhook has received the notification, so that only the mail is pending.
     pub posted: bool,
     /// Whether the mail server has accepted the notification, so that only the webhook is pending.
@@ -233,6 +236,7 @@ impl Outbox {
             attempts: 0,
             next: now,
             error: Message::default(),
+            is_refused: false,
             posted: false,
             mailed: false,
             open_attempt: None,
@@ -353,7 +357,7 @@ impl Outbox {
     /// Schedules a retry after a failed attempt, or gives up after the last one. This is the rule
     /// below feature level 4.
     pub(super) fn mark_failed(&mut self, number: u64, attempt: u32, error: &str, now: Timestamp) {
-        let rescheduled = self.reschedule(number, attempt, error, now);
+        let rescheduled = self.reschedule(number, attempt, error, false, now);
 
         if let Some(last) = rescheduled
             && attempt >= ATTEMPTS_MAX
@@ -376,6 +380,7 @@ impl Outbox {
         number: u64,
         attempt: u32,
         error: &str,
+        is_refused: bool,
         now: Timestamp,
     ) -> Option<Arc<PendingNotification>> {
         let pending = self.pending.get_mut(&number)?;
@@ -391,6 +396,7 @@ impl Outbox {
             open_attempt: None,
             next: now.saturating_add(backoff),
             error: error.into(),
+            is_refused,
             ..PendingNotification::clone(pending)
         };
 

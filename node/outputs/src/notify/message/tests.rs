@@ -34,6 +34,7 @@ fn message_of(alarm: &str, priority: Priority) -> Message {
         attempts: 4,
         next: Timestamp(0),
         error: "no answer".into(),
+        is_refused: false,
         posted: false,
         mailed: false,
         open_attempt: None,

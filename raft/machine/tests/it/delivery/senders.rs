@@ -113,6 +113,25 @@ fn permanent_refusal_of_all_nodes_raises_the_alarm_at_once() {
 }
 
 #[test]
+fn state_keeps_whether_the_last_attempt_was_refused_from_level_six_on() {
+    for (level, is_kept) in [(FeatureLevel::Five, false), (FeatureLevel::Six, true)] {
+        let mut lab = Lab::at_level(level);
+        lab.node_fails(NodeFailure {
+            is_permanent: true,
+            ..failure_of(A)
+        });
+        assert_eq!(lab.oldest().is_refused, is_kept);
+
+        lab.node_fails(NodeFailure {
+            attempt: 2,
+            ..failure_of(A)
+        });
+        assert_eq!(lab.oldest().attempts, 2);
+        assert!(!lab.oldest().is_refused);
+    }
+}
+
+#[test]
 fn delivery_by_another_node_names_the_one_that_failed() {
     let mut lab = three_nodes();
     lab.node_fails(failure_of(A));

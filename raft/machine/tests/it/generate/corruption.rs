@@ -68,6 +68,7 @@ fn orphaned_notification(number: u64) -> PendingNotification {
         attempts: u32::MAX,
         next: Timestamp(i64::MIN),
         error: "".into(),
+        is_refused: false,
         posted: false,
         mailed: false,
         open_attempt: None,
