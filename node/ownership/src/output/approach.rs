@@ -312,7 +312,7 @@ impl Approach {
 
         if let (Some(stored), Some(_)) = (location.stored, location.measured) {
             let mut tracking = Tracking::new(location, &self.spec, self.profile.rate_per_s, false);
-            tracking.handle_step(stored);
+            tracking.inherit_step(stored);
             self.tracking = Some(tracking);
         }
     }

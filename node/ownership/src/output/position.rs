@@ -118,6 +118,13 @@ impl Position {
         self.has_fallen_behind = false;
     }
 
+    /// Takes over the last step of an earlier owner. Nobody has seen which way the device is going,
+    /// so it must catch up with that step first.
+    pub(super) fn inherit_step(&mut self, step: f64) {
+        self.handle_step(step);
+        self.has_fallen_behind = true;
+    }
+
     pub(super) fn allow_turn(&mut self, spec: &OutputSpec, now: Moment) {
         let time = measured_response_time(spec).min(POSITION_LAG_MAX);
         self.turns_until = Some(now.saturating_add(time));

@@ -152,6 +152,25 @@ fn new_owner_continues_a_ramp_only_from_its_last_step() {
 }
 
 #[test]
+fn new_owner_sees_the_position_arrive_also_without_a_done_tag() {
+    let tag = TagSpec {
+        done: None,
+        ..declared_magnet()
+    };
+    let on_its_way_to = |goal: f64| Equipment {
+        goal: Some(goal),
+        ..Equipment::at_rest(2.0, 1.6, 0.25)
+    };
+
+    let mut lagging = Rig::set(tag.clone(), on_its_way_to(2.0), 3.0, Dispatched);
+    assert_eq!(lagging.run(15_000).equipment.actual, 3.0);
+
+    // A person has pressed "to zero" during the takeover.
+    let mut emptied = Rig::set(tag, on_its_way_to(0.0), 3.0, Dispatched);
+    assert!(emptied.run(15_000).writes.is_empty() && emptied.pause.is_some());
+}
+
+#[test]
 fn magnet_keeps_the_lower_of_its_own_rate_and_that_of_its_ramp() {
     for (speed, seconds) in [(0.25, 30), (0.1, 30), (0.05, 60)] {
         let equipment = Equipment::at_rest(0.0, 0.0, speed);

@@ -73,6 +73,14 @@ impl Tracking {
         self.has_stepped = true;
     }
 
+    /// Like [`Self::handle_step`], for the last step of an earlier owner.
+    pub(super) fn inherit_step(&mut self, step: f64) {
+        self.handle_step(step);
+        if let Some(position) = &mut self.measured {
+            position.inherit_step(step);
+        }
+    }
+
     /// Counts the present readings as a step, so that a reset of the device is noticed.
     pub(super) fn keep_readings(&mut self) {
         for position in self.stored.iter_mut().chain(&mut self.measured) {
