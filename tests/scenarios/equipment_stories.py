@@ -125,6 +125,8 @@ reasserted = magnet(takeover="reassert").set(0.5, 7).writes(0.6, 7).local(4.5, K
 supply = EquipmentStory(Supply(), ramp=2, safe_ramp=2).local(1.5, Kind.PANEL, value=40)
 forgotten = supply.local(5.5, Kind.RESTART)
 forced = forgotten.senses(9.5, is_met=False)
+# The second step was on its way when the current fell to zero.
+overtaken = forced.writes(10.1, 38).local(11.05, Kind.QUENCH).writes(11.1, 36, 34)
 heater = EquipmentStory(Supply(), ramp=2).local(1.5, Kind.PANEL, value=40).senses(9.5, is_met=False)
 
 furnace = EquipmentStory(Furnace(time_constant_s=6), safe=20, safe_ramp=10)
@@ -202,6 +204,7 @@ PAIRS = [
         reopened.writes(21.1, 0).tells(21.2, TRIPPED, text="d-device/main is switched off"),
         reopened.writes(21.1, 0),
     ),
+    ("switch_off_is_told", overtaken.tells(10.2, TRIPPED, text="d-device/main"), overtaken),
     ("departure_is_told", fallen.tells(14, LOST, text="d-device/main"), fallen),
     (
         "departure_is_told",

@@ -23,7 +23,9 @@ def switch_off_is_told(truth: Truth) -> Iterator[Verdict]:
     """Since the output was last switched on, the pager has got a message that names it."""
     for output in truth.true_outputs:
         writes = _switch_offs(truth, output)
-        first_writes = {_switched_on(output, writes, write): write for write in reversed(writes)}
+        first_writes = {
+            _switched_on(truth, output, writes, write): write for write in reversed(writes)
+        }
 
         for since, write in first_writes.items():
             if _could_report(truth, write.time):
@@ -43,14 +45,18 @@ def _switch_offs(truth: Truth, output: Output) -> list[State]:
     return writes
 
 
-def _switched_on(output: Output, switch_offs: list[State], write: State) -> float:
-    """Returns when the output last left its safe value."""
+def _switched_on(truth: Truth, output: Output, switch_offs: list[State], write: State) -> float:
+    """Returns when the output last left its safe value, other than by a step of a switch-off."""
     since, was_on = 0.0, False
     driver = output.states[0]
     for state in output.during(0, write.time):
         driver = driver if state.cause == Cause.TIME else state
-        if output.is_on(state.level) and not was_on and driver not in switch_offs:
-            since = driver.time
+        if output.is_on(state.level) and not was_on:
+            # A step that was on its way at a quench leads outward, and belongs to the same trip.
+            demands = explanations(truth, output, driver) if driver.cause == Cause.WRITE else []
+            is_forced = bool(demands) and not any(each.is_requested for each in demands)
+            if driver not in switch_offs and not is_forced:
+                since = driver.time
         was_on = output.is_on(state.level)
     return since
 
