@@ -220,7 +220,13 @@ def test_procedure_and_queue_of_0_5_0_continue(stored, runtime, tmp_path):
 
         if stored == SNAPSHOT_0_5:
             # The procedure was not installed while 0.5.0 wrote the snapshot, which took too long.
-            site.good("desk/sweep/step", lambda step: "outage" in step)
+            until(
+                lambda: any(
+                    work["name"] == "program/sweep" and work["state"] == "paused"
+                    for work in site.json("outage", "ls")["work"]
+                ),
+                "the site has paused the procedure",
+            )
             site.json("outage", "resume", "program/sweep")
 
         # Run 6 replays its journal, up to its long sleep.
