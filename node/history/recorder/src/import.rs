@@ -19,9 +19,6 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
-/// A batch of this size comes from a file import. It is written at once instead of with the next
-/// round.
-const URGENT_SAMPLES: usize = 4_096;
 /// Imports block while more samples than this are waiting to be flushed. The limit is half of the
 /// in-memory capacity, because unflushed chunks must not be evicted.
 const BACKLOG_MAX: usize = 2_000_000;
@@ -122,11 +119,9 @@ impl Recorder {
             sleep(POLL_INTERVAL).await;
         }
 
-        let is_urgent = batch.samples.len() >= URGENT_SAMPLES;
+        // An importer waits for each response, so it cannot cause more than one sync at a time.
         let reply = self.queue_import(batch, clock::now().as_millis());
-        if is_urgent {
-            self.urgent_import.notify_one();
-        }
+        self.urgent_import.notify_one();
         reply.await.unwrap_or(false)
     }
 

@@ -512,6 +512,18 @@ fn acknowledged_import_survives_a_power_cut_at_any_step() {
 }
 
 #[test]
+fn small_import_does_not_wait_for_the_next_round() {
+    let node = TestNode::start(&SimulatedDisk::default(), 0).expect("disk space");
+    let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+
+    let import = std::pin::pin!(node.recorder.import(batch(1, 0..1, 1.0)));
+    assert!(import.poll(&mut context).is_pending());
+
+    let wake_up = std::pin::pin!(node.recorder.urgent_import.notified());
+    assert!(wake_up.poll(&mut context).is_ready());
+}
+
+#[test]
 fn failed_import_is_reported_and_can_be_retried() {
     let disk = SimulatedDisk::default();
     let mut node = TestNode::start(&disk, 0).expect("disk space");
