@@ -1,7 +1,7 @@
 //! Builds a Parquet export from query results.
 
 use crate::invalid_data;
-use crate::write::FileWriter;
+use crate::write::{FileWriter, Layout};
 use labkeeper_history::footer::{FileFooter, FooterTable};
 use labkeeper_history::gap::{Gap, GapReason};
 use labkeeper_history::query::QueryResult;
@@ -23,7 +23,7 @@ pub struct ExportWriter {
 impl ExportWriter {
     /// Starts an empty export of one segment and time range.
     pub fn new(segment: &str, from_ms: i64, to_ms: i64) -> io::Result<Self> {
-        let writer = FileWriter::new(segment, true).map_err(invalid_data)?;
+        let writer = FileWriter::new(segment, Layout::Export).map_err(invalid_data)?;
         Ok(Self {
             writer,
             rows: 0,
@@ -132,6 +132,8 @@ mod tests {
     use crate::read::HistoryFile;
     use labkeeper_history::gap::GapDetail;
     use labkeeper_history::query::SampleRun;
+    use parquet::file::reader::{FileReader as _, SerializedFileReader};
+    use parquet::record::Row;
 
     /// Returns a history with one sample and these gaps.
     fn history(gaps: &[(i64, i64)]) -> QueryResult {
@@ -148,6 +150,43 @@ mod tests {
             runs: vec![run],
             gaps: gaps.iter().map(gap).collect(),
         }
+    }
+
+    #[test]
+    fn each_row_has_its_unit() {
+        let run = |unit: &str, time_ms: &[i64]| {
+            let mut run = SampleRun {
+                unit: unit.to_owned(),
+                ..SampleRun::default()
+            };
+            run.rows.extend_numbers(time_ms, &[4.2; 2], &[1; 2]);
+            run
+        };
+        let result = QueryResult {
+            runs: vec![
+                run("K", &[10, 20]),
+                run("", &[30, 40]),
+                run("mK", &[50, 60]),
+            ],
+            gaps: vec![],
+        };
+
+        let mut export = ExportWriter::new("cryo", 0, 100).expect("a writer");
+        export.add("bank/a", result, 0).expect("sorted");
+        let bytes = bytes::Bytes::from(export.finish().expect("a file"));
+
+        let reader = SerializedFileReader::new(bytes).expect("a Parquet file");
+        let unit_of = |row: parquet::errors::Result<Row>| {
+            let (name, unit) = row.expect("a row").into_columns().pop().expect("a column");
+            format!("{name}={unit}")
+        };
+        let units: Vec<String> = reader
+            .get_row_iter(None)
+            .expect("rows")
+            .map(unit_of)
+            .collect();
+        let expected = ["K", "K", "", "", "mK", "mK"].map(|unit| format!("unit={unit:?}"));
+        assert_eq!(units, expected);
     }
 
     #[test]

@@ -163,7 +163,8 @@ fn bad_sample_is_written_without_a_value_but_a_rollup_keeps_its_mean() {
         StoredValue::new(Some(&Value::F64(5.0)), bad),
         rollup,
     );
-    let mut writer = crate::write::FileWriter::new("cryo", true).expect("an in-memory write");
+    let mut writer = crate::write::FileWriter::new("cryo", crate::write::Layout::Rollups)
+        .expect("an in-memory write");
     writer
         .add("chiller/t0", ("K", "f64", 0), &[0], rows)
         .expect("an in-memory write");

@@ -4,7 +4,7 @@ use crate::invalid_data;
 use crate::origins::OriginsReader;
 use crate::read::{Cursor, HistoryFile};
 use crate::rollups::{TagHistory, is_worth_rolling_up};
-use crate::write::FileWriter;
+use crate::write::{FileWriter, Layout};
 use labkeeper_history::footer::{FileFooter, FooterTable, TagRows};
 use labkeeper_history::origins::{Origin, Origins};
 use labkeeper_history::query::TagPiece;
@@ -127,15 +127,23 @@ struct MergedFile {
 
 impl MergedFile {
     fn new(segment: &str, is_hourly: bool, has_imported_hours: bool) -> io::Result<Self> {
-        let new_writer =
-            |has_rollup_columns| FileWriter::new(segment, has_rollup_columns).map_err(invalid_data);
+        let new_writer = |layout| FileWriter::new(segment, layout).map_err(invalid_data);
+        let layout = if is_hourly {
+            Layout::Rollups
+        } else {
+            Layout::Samples
+        };
         let has_origins = !is_hourly || has_imported_hours;
 
         Ok(Self {
-            writer: new_writer(is_hourly)?,
-            rollups: (!is_hourly).then(|| new_writer(true)).transpose()?,
+            writer: new_writer(layout)?,
+            rollups: (!is_hourly)
+                .then(|| new_writer(Layout::Rollups))
+                .transpose()?,
             has_rollups: false,
-            origins: has_origins.then(|| new_writer(false)).transpose()?,
+            origins: has_origins
+                .then(|| new_writer(Layout::Samples))
+                .transpose()?,
         })
     }
 

@@ -3,7 +3,7 @@
 
 use crate::invalid_data;
 use crate::read::{Cursor, HistoryFile};
-use crate::write::FileWriter;
+use crate::write::{FileWriter, Layout};
 use labkeeper_history::footer::{FileFooter, TagRows};
 use labkeeper_history::gap::Gap;
 use labkeeper_history::query::{ChunkInfo, QueryContext, TagPart, TagPiece, build_result};
@@ -33,7 +33,7 @@ pub fn build_hourly_rollups(
     file.verify()?;
 
     let footer = file.footer();
-    let mut writer = FileWriter::new(segment, true).map_err(invalid_data)?;
+    let mut writer = FileWriter::new(segment, Layout::Rollups).map_err(invalid_data)?;
     let mut cursor = Cursor::new(file);
     let mut previous_name = "";
 
@@ -74,7 +74,7 @@ pub fn write_hourly_rollups(
     footer: FileFooter,
     mut tags: Vec<(TagHeader, Rows)>,
 ) -> io::Result<Vec<u8>> {
-    let mut writer = FileWriter::new(segment, true).map_err(invalid_data)?;
+    let mut writer = FileWriter::new(segment, Layout::Rollups).map_err(invalid_data)?;
     tags.sort_by(|(a, _), (b, _)| a.tag.cmp(&b.tag));
 
     for (tag, mut rows) in tags {

@@ -31,6 +31,9 @@ const ROLLUP_COLUMNS: &str = "
     optional double min;
     optional double max;
     optional double held_ms;";
+/// The last column of an export. Other files have the units only in their footer.
+const UNIT_COLUMN: &str = "
+    required binary unit (STRING);";
 /// A row group ends after the tag that brings it to this many rows.
 const GROUP_ROWS: usize = 65_536;
 /// Maximum rows per page. This bounds the excess data that a query for part of a day decompresses.
@@ -41,7 +44,7 @@ const PAGE_ROWS_MIN: usize = 1_024;
 /// Encodes a finished chunk as a file.
 pub fn write_chunk(segment: &str, chunk: &Chunk) -> io::Result<Vec<u8>> {
     let header = &chunk.table.header;
-    let mut writer = FileWriter::new(segment, false).map_err(invalid_data)?;
+    let mut writer = FileWriter::new(segment, Layout::Samples).map_err(invalid_data)?;
     for (tag, mut rows) in chunk.tags() {
         rows.sort_and_dedup();
         writer
@@ -58,18 +61,33 @@ pub fn write_chunk(segment: &str, chunk: &Chunk) -> io::Result<Vec<u8>> {
         .map_err(invalid_data)
 }
 
+/// The kind of a file, which decides its columns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Layout {
+    Samples,
+    Rollups,
+    Export,
+}
+
+/// The rows of one footer line.
+struct GroupEntry {
+    tag: String,
+    unit: String,
+    rows: Rows,
+}
+
 /// A file under construction. Tags must be added in name order.
 pub(crate) struct FileWriter {
     segment: String,
     file: SerializedFileWriter<Vec<u8>>,
     footer: FileFooter,
-    group: Vec<(String, Rows)>,
+    group: Vec<GroupEntry>,
     group_rows: usize,
-    is_hourly: bool,
+    layout: Layout,
 }
 
 impl FileWriter {
-    pub(crate) fn new(segment: &str, is_hourly: bool) -> Result<Self> {
+    pub(crate) fn new(segment: &str, layout: Layout) -> Result<Self> {
         let column = |name: &str| ColumnPath::from(name);
         let sorted_by = |column_idx| SortingColumn {
             column_idx,
@@ -94,10 +112,12 @@ impl FileWriter {
             .set_data_page_row_count_limit(1)
             .build();
 
-        let schema = format!(
-            "message samples {{ {COLUMNS} {} }}",
-            if is_hourly { ROLLUP_COLUMNS } else { "" }
-        );
+        let columns = match layout {
+            Layout::Samples => COLUMNS.to_owned(),
+            Layout::Rollups => [COLUMNS, ROLLUP_COLUMNS].concat(),
+            Layout::Export => [COLUMNS, ROLLUP_COLUMNS, UNIT_COLUMN].concat(),
+        };
+        let schema = format!("message samples {{ {columns} }}");
         let file = SerializedFileWriter::new(
             vec![],
             Arc::new(parse_message_type(&schema)?),
@@ -110,7 +130,7 @@ impl FileWriter {
             footer: FileFooter::default(),
             group: vec![],
             group_rows: 0,
-            is_hourly,
+            layout,
         })
     }
 
@@ -126,7 +146,11 @@ impl FileWriter {
             .add_tag(tag, config, rows.len(), tables.iter().copied());
         self.group_rows += rows.len();
         if !rows.is_empty() {
-            self.group.push((format!("{}/{tag}", self.segment), rows));
+            self.group.push(GroupEntry {
+                tag: format!("{}/{tag}", self.segment),
+                unit: config.0.to_owned(),
+                rows,
+            });
         }
 
         if self.group_rows >= GROUP_ROWS {
@@ -179,6 +203,7 @@ impl FileWriter {
         let tags = std::mem::take(&mut self.group);
         self.group_rows = 0;
         let [tag, quality] = [0, 4].map(|column| self.file.schema_descr().column(column));
+        let unit = self.file.schema_descr().columns().last().cloned();
         let mut group = self.file.next_row_group()?;
         let pages = split_into_pages(&tags);
 
@@ -187,7 +212,7 @@ impl FileWriter {
             tag,
             &tags
                 .iter()
-                .map(|(tag, rows)| (tag.as_str(), rows.len()))
+                .map(|entry| (entry.tag.as_str(), entry.rows.len()))
                 .collect::<Vec<_>>(),
         )?;
 
@@ -215,17 +240,25 @@ impl FileWriter {
             quality,
             &tags
                 .iter()
-                .flat_map(|(_, rows)| quality_runs(rows))
+                .flat_map(|entry| quality_runs(&entry.rows))
                 .collect::<Vec<_>>(),
         )?;
 
-        if self.is_hourly {
+        if self.layout != Layout::Samples {
             let rollup = |field: fn(&Rollup) -> f64| {
                 move |rows: &Rows, row: usize| rows.rollups.get(&row).map(field)
             };
             write_column::<DoubleType>(&mut group, &pages, rollup(|rollup| rollup.min))?;
             write_column::<DoubleType>(&mut group, &pages, rollup(|rollup| rollup.max))?;
             write_column::<DoubleType>(&mut group, &pages, rollup(|rollup| rollup.held_ms))?;
+        }
+
+        if let Some(unit) = unit.filter(|_| self.layout == Layout::Export) {
+            let runs: Vec<StringRun<'_>> = tags
+                .iter()
+                .map(|entry| (entry.unit.as_str(), entry.rows.len()))
+                .collect();
+            rle_column::write(&mut group, unit, &runs)?;
         }
 
         group.close()?;
@@ -243,11 +276,11 @@ fn quality_runs(rows: &Rows) -> impl Iterator<Item = StringRun<'static>> {
 type Page<'t> = Vec<(&'t Rows, std::ops::Range<usize>)>;
 
 /// Splits the rows into pages. Large tags get their own pages, and small tags share one.
-fn split_into_pages(tags: &[(String, Rows)]) -> Vec<Page<'_>> {
+fn split_into_pages(tags: &[GroupEntry]) -> Vec<Page<'_>> {
     let mut pages: Vec<Page<'_>> = vec![];
     let mut page: Page<'_> = vec![];
     let mut page_rows: usize = 0;
-    for (_, rows) in tags {
+    for GroupEntry { rows, .. } in tags {
         for from in (0..rows.len()).step_by(PAGE_ROWS_MAX) {
             let range = from..rows.len().min(from + PAGE_ROWS_MAX);
             if page_rows + range.len() > PAGE_ROWS_MAX {
