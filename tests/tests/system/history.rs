@@ -221,7 +221,7 @@ async fn parquet_files_outlive_journals_are_readable_and_replicate() -> anyhow::
     let endpoints = cluster.endpoints();
     let report = cli::run(&endpoints, &["history", "verify"])
         .await?
-        .with_code(0)?
+        .with_code(1)?
         .out;
     ensure!(
         report.lines().count() == 3 && report.matches("files are intact").count() == 2,

@@ -2,7 +2,7 @@
 //! crash and a database outage. The sink works over TLS, with the tables and permissions that the
 //! manual lists.
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use labkeeper_proto::v1;
 use labkeeper_tests::chaos::outage::set_and_verify_each;
 use labkeeper_tests::harness::history::{now_ms, wait_for_agreement};
@@ -79,6 +79,10 @@ async fn database_matches_history_despite_failover_and_database_outage() -> anyh
     let from = now_ms()? - 60_000;
     set_and_verify_each(&cluster.clients(), TAG, 1..4).await?;
     wait_for_database_to_match(&database, &cluster, from, 3.0).await?;
+    assert_eq!(
+        database.query("select count(*) from labkeeper_samples where unit is null")?,
+        ["0"]
+    );
     wait::until(
         "the leader to report the sink's progress as a metric",
         wait::SOON,
@@ -255,6 +259,25 @@ async fn sink_works_over_tls_with_minimal_permissions_and_refuses_another_site()
         ["15s"]
     );
     assert_eq!(database.query("select distinct ssl from pg_stat_ssl join pg_stat_activity using (pid) where usename = 'writer'")?, ["t"]);
+
+    // The table has the columns of version 0.5, until the printed statement is run.
+    let status = cli::run(&cluster.endpoints(), &["history", "status"])
+        .await?
+        .out;
+    let add_column = status
+        .find("alter table")
+        .and_then(|at| status[at..].lines().next());
+    database.query(add_column.context("no advice")?)?;
+    set_and_verify_each(&cluster.clients(), TAG, 5..6).await?;
+    wait_for_database_to_match(&database, &cluster, from, 5.0).await?;
+    let has_unit = format!(
+        "select distinct value, unit is not null from labkeeper_samples where tag = '{TAG}' and value = 5"
+    );
+    assert_eq!(database.query(&has_unit)?, ["5|t"]);
+    let status = cli::run(&cluster.endpoints(), &["history", "status"])
+        .await?
+        .out;
+    ensure!(!status.contains("alter table"), "{status}");
 
     database.query(
         "select pg_advisory_xact_lock(7021884); update labkeeper_positions set site = 'other'",

@@ -12,7 +12,7 @@ use labkeeper_host::clock;
 use labkeeper_host::task::spawn_blocking;
 use labkeeper_model::Selector;
 use labkeeper_model::site::SiteSpec;
-use labkeeper_recorder::{FollowBatch, Recorder, TimedValue};
+use labkeeper_recorder::{FollowBatch, Recorder, SeriesInfo, TimedValue};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -106,7 +106,7 @@ impl SampleReader {
         &self,
         batch: &FollowBatch,
         position_ms: Option<i64>,
-        mut consume: impl FnMut(&str, Vec<TimedValue>, usize) -> io::Result<()>,
+        mut consume: impl FnMut(SeriesInfo<'_>, Vec<TimedValue>, usize) -> io::Result<()>,
     ) -> io::Result<()> {
         let is_selected = |tag: &str| {
             // Selecting a tag also selects its setpoint.
@@ -126,7 +126,7 @@ impl SampleReader {
             |source, samples, sent| {
                 // Imports and the files of version 0.2 can have values in bad samples.
                 consume(
-                    source.tag,
+                    source,
                     samples
                         .into_iter()
                         .map(|(time_ms, value)| (time_ms, value.without_bad_value()))

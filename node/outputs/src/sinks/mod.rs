@@ -109,6 +109,14 @@ impl Sink {
         ids
     }
 
+    /// Updates the improvement that the sink's status suggests.
+    fn set_advice(&self, advice: &str) {
+        let mut statuses = self.statuses.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(status) = statuses.get_mut(self.name.as_str()) {
+            advice.clone_into(&mut status.advice);
+        }
+    }
+
     /// Updates the sink's status with the time up to which it is complete, or with the error that
     /// blocks it.
     fn set_status(&self, status: Result<i64, String>) {

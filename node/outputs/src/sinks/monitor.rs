@@ -90,6 +90,7 @@ mod tests {
                 name: "archive".into(),
                 until_unix_ms: now_ms - i64::from(lag_s) * 1_000,
                 error: error.into(),
+                ..Default::default()
             };
             monitor.check(&status, start + Duration::from_secs(second.into()), now_ms)
         }

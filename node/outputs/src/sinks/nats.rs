@@ -399,8 +399,8 @@ impl<'s> JetStreamTarget<'s> {
         let bytes_max = self.bytes_max;
         let mut published = std::mem::take(&mut self.published);
         let reading = spawn_blocking(move || {
-            reader.read(&batch, position_ms, |tag, samples, sent| {
-                let subject = subject(&prefix, tag);
+            reader.read(&batch, position_ms, |series, samples, sent| {
+                let subject = subject(&prefix, series.tag);
                 let sent = published
                     .count_sent(&origin, &subject, &samples)
                     .unwrap_or(sent);

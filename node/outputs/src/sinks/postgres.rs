@@ -57,7 +57,7 @@ const LOCK: &str = "
 const TABLES: [(&str, &str); 2] = [
     (
         "labkeeper_samples",
-        "time timestamptz not null, tag text not null, value double precision, text text, quality text not null, primary key (tag, time)",
+        "time timestamptz not null, tag text not null, value double precision, text text, quality text not null, unit text, primary key (tag, time)",
     ),
     (
         "labkeeper_positions",
@@ -65,14 +65,10 @@ const TABLES: [(&str, &str); 2] = [
     ),
 ];
 const HAS_TABLE: &str = "select to_regclass($1::text) is not null";
-/// If several samples have the same time, the last one wins, as in the rest of the history.
-const UPSERT_SAMPLES: &str = "
-    insert into labkeeper_samples (time, tag, value, text, quality)
-        select distinct on (tag, time) time, tag, value, text, quality
-            from unnest($1::timestamptz[], $2::text[], $3::float8[], $4::text[], $5::text[])
-                with ordinality as incoming (time, tag, value, text, quality, n)
-            order by tag, time, n desc
-        on conflict (tag, time) do update set value = excluded.value, text = excluded.text, quality = excluded.quality";
+/// A table that was created before version 0.6 has no column for the unit.
+const HAS_UNIT_COLUMN: &str = "
+    select exists (select from pg_attribute where attrelid = to_regclass('labkeeper_samples') and attname = 'unit')";
+const ADD_UNIT_ADVICE: &str = "its table stores no units; to add them to new rows, run: alter table labkeeper_samples add column unit text;";
 /// Checks that the tables are unused, or that one of the given site ids has written to them.
 const IS_OWN_DATABASE: &str =
     "select coalesce(bool_or(site = any($1::text[])), true) from labkeeper_positions";
@@ -80,6 +76,26 @@ const SELECT_POSITIONS: &str =
     "select segment, epoch, next from labkeeper_positions where site = $1 and sink = $2";
 const UPSERT_POSITION: &str = "
     insert into labkeeper_positions values ($1, $2, $3, $4, $5) on conflict (site, sink, segment, epoch) do update set next = excluded.next";
+
+/// Returns the statement that stores samples. If several have the same time, the last one wins, as
+/// in the rest of the history.
+fn upsert_statement(has_unit_column: bool) -> String {
+    let (unit, update_unit) = if has_unit_column {
+        (", unit", ", unit = excluded.unit")
+    } else {
+        ("", "")
+    };
+
+    format!(
+        "insert into labkeeper_samples (time, tag, value, text, quality{unit})
+            select distinct on (tag, time) time, tag, value, text, quality{unit}
+                from unnest($1::timestamptz[], $2::text[], $3::float8[], $4::text[], $5::text[], $6::text[])
+                    with ordinality as incoming (time, tag, value, text, quality, unit, n)
+                order by tag, time, n desc
+            on conflict (tag, time) do update
+                set value = excluded.value, text = excluded.text, quality = excluded.quality{update_unit}"
+    )
+}
 
 /// Forwards the history for as long as the connection lasts.
 pub(super) async fn run(sink: &Sink) -> Result<(), String> {
@@ -278,12 +294,26 @@ async fn check_site(sink: &Sink, transaction: &Transaction<'_>) -> Result<(), St
     ))
 }
 
+/// Returns whether the table of samples can store units, and tells the user if it cannot. Each
+/// transaction asks again, so a new column is used at once.
+async fn check_unit_column(sink: &Sink, transaction: &Transaction<'_>) -> Result<bool, String> {
+    let has_column: bool = with_timeout(transaction.query_one(HAS_UNIT_COLUMN, &[]))
+        .await?
+        .try_get(0)
+        .map_err(describe_error)?;
+
+    sink.set_advice(if has_column { "" } else { ADD_UNIT_ADVICE });
+    Ok(has_column)
+}
+
 /// Reads the batches on a blocking thread, and upserts their samples in order.
 async fn upsert_samples(
     sink: &Sink,
     transaction: &Transaction<'_>,
     batches: Vec<FollowBatch>,
 ) -> Result<(), String> {
+    let upsert = upsert_statement(check_unit_column(sink, transaction).await?);
+
     // The reader prepares the next statements while the server executes one.
     let (sender, mut statements) = mpsc::channel::<Columns>(2);
     let reader = SampleReader::new(sink);
@@ -297,9 +327,9 @@ async fn upsert_samples(
         let mut columns = Columns::default();
         for batch in &batches {
             // The table's key removes the samples that a file repeats.
-            reader.read(batch, None, |tag, samples, _| {
+            reader.read(batch, None, |series, samples, _| {
                 for sample in &samples {
-                    columns.push(tag, sample);
+                    columns.push(series, sample);
                     if columns.is_full() {
                         send(std::mem::take(&mut columns))?;
                     }
@@ -318,7 +348,7 @@ async fn upsert_samples(
     loop {
         match timeout(KEEP_ALIVE_INTERVAL, statements.recv()).await {
             Ok(Some(columns)) => {
-                with_timeout(transaction.execute(UPSERT_SAMPLES, &columns.parameters())).await?;
+                with_timeout(transaction.execute(&upsert, &columns.parameters())).await?;
             }
             // The reader's error is returned, so that a partial read is not committed.
             Ok(None) => {

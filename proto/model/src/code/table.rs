@@ -97,6 +97,9 @@ error_codes! {
     TooManyOpenFiles = 1032, "too_many_open_files",
         "The node could not open a file because no file descriptor was free.",
         "Restart the node. Raise its limit of open files (LimitNOFILE or ulimit -n), and check /proc/PID/fd for a leak.";
+    HistoryDamaged = 1033, "history_damaged",
+        "A node has found damaged history files, and has set them aside.",
+        "Check that node's disk. It fetches the files from another node; if none has them, restore them from a backup.";
 
     SiteInvalid = 2001, "site_invalid",
         "The site configuration has an error; none of it was applied.",

@@ -66,6 +66,7 @@ struct SinkJson {
     name: String,
     until: Option<String>,
     error: String,
+    advice: String,
 }
 
 impl NodeJson {
@@ -77,6 +78,7 @@ impl NodeJson {
             name: sink.name,
             until: (sink.until_unix_ms > 0).then(|| time(sink.until_unix_ms)),
             error: sink.error,
+            advice: sink.advice,
         };
         let silence = |silence: v1::HistorySilence| SilenceJson {
             tag: silence.tag,
@@ -153,11 +155,27 @@ pub(super) async fn run(args: &ClientArgs, read: bool) -> Result<(), CliError> {
         print_table(&nodes, output)?;
     }
 
-    if read && !nodes.iter().any(|node| node.asked) {
-        return Err(CliError::failed(
-            ErrorCode::NodeUnreachable,
-            "no node's history was verified",
-        ));
+    if read { verdict(&nodes) } else { Ok(()) }
+}
+
+/// Fails unless every node has found all of its files intact.
+fn verdict(nodes: &[NodeJson]) -> Result<(), CliError> {
+    let names_where = |is_affected: fn(&NodeJson) -> bool| {
+        let affected = nodes.iter().filter(|node| is_affected(node));
+        let names: Vec<&str> = affected.map(|node| node.node.as_str()).collect();
+        names.join(", ")
+    };
+
+    let damaged = names_where(|node| !node.damaged.is_empty());
+    if !damaged.is_empty() {
+        let message = format!("damaged history files were found at {damaged}");
+        return Err(CliError::failed(ErrorCode::HistoryDamaged, message));
+    }
+
+    let unverified = names_where(|node| !node.asked);
+    if !unverified.is_empty() {
+        let message = format!("the history of {unverified} was not verified");
+        return Err(CliError::failed(ErrorCode::NodeUnreachable, message));
     }
     Ok(())
 }
@@ -301,7 +319,12 @@ fn print_table(nodes: &[NodeJson], output: Output) -> Result<(), CliError> {
             output.line(format!(
                 "sink {}: {until}, from {}{error}",
                 sink.name, node.node
-            ))
+            ))?;
+
+            if sink.advice.is_empty() {
+                return Ok(());
+            }
+            output.line(format!("sink {}: {}", sink.name, sink.advice))
         })
 }
 
