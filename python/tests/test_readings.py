@@ -199,8 +199,21 @@ def run(times, values, qualities=None, gaps=(), **more):
     ).tags[0]
 
 
-def history(span_ms, *runs):
-    return pickle.loads(pickle.dumps(labkeeper.History(runs, span_ms=span_ms)))
+def history(span_ms, *runs, **options):
+    return pickle.loads(pickle.dumps(labkeeper.History(runs, span_ms=span_ms, **options)))
+
+
+def test_wide_has_means_only_if_the_query_asked_for_points():
+    rollups = run([0, 2], [2, 1])
+    rollups.interval_ms = 2
+    rollups.min, rollups.max = np.array([2.0, 0.0]).tobytes(), np.array([2.0, 2.0]).tobytes()
+
+    with pytest.warns(UserWarning, match="samples of 1 hours have expired") as caught:
+        frame = history((0, 4), rollups).wide("1ms")
+    assert list(frame[TAG].fillna(-1)) == [2, 2, -1, -1]
+    assert caught[0].filename == __file__
+
+    assert list(history((0, 4), rollups, has_points=True).wide("1ms")[TAG]) == [2, 2, 1, 1]
 
 
 def test_wide_holds_values_but_not_across_gaps_or_bad_samples():

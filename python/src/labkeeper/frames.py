@@ -4,6 +4,8 @@ imported when a frame is first requested.
 
 from __future__ import annotations
 
+import warnings
+from copy import deepcopy
 from functools import lru_cache
 from itertools import groupby
 from operator import attrgetter
@@ -97,6 +99,10 @@ def to_wide(history: History, every_ms: int) -> Any:
         raise ValueError(f"{size}: choose a longer interval, a shorter period or fewer tags")
     grid = np.arange(times.start, times.stop, times.step, dtype="i8")
     by_tag = {tag: list(group) for tag, group in groupby(history._tag_histories, attrgetter("tag"))}
+    if not history._has_points:
+        for tag in by_tag:
+            by_tag[tag] = _without_means(by_tag[tag])
+
     index = _to_pandas_times(grid.view("M8[ms]")).rename("time")
     frame = pd.DataFrame(
         {tag: _held_values(tag_histories, grid) for tag, tag_histories in by_tag.items()},
@@ -107,6 +113,29 @@ def to_wide(history: History, every_ms: int) -> Any:
         tag: _single_unit(tag_histories) for tag, tag_histories in by_tag.items()
     }
     return frame
+
+
+def _without_means(tag_histories: list[Message]) -> list[Message]:
+    """Removes the value of each hourly rollup whose samples differed. Its mean was never read."""
+    result, hours = [], 0
+    for tag_history in tag_histories:
+        is_mean = np.frombuffer(tag_history.min, "<f8") < np.frombuffer(tag_history.max, "<f8")
+        if not is_mean.any():
+            result.append(tag_history)
+            continue
+
+        copy = deepcopy(tag_history)
+        copy.value = np.where(is_mean, np.nan, np.frombuffer(copy.value, "<f8")).tobytes()
+        result.append(copy)
+        hours += int(is_mean.sum())
+
+    if hours:
+        warnings.warn(
+            f"{tag_histories[0].tag}: the samples of {hours} hours have expired, so their cells "
+            "are NaN; query with points= to get means",
+            stacklevel=4,
+        )
+    return result
 
 
 def _held_values(tag_histories: list[Message], grid: Array) -> Array:

@@ -196,9 +196,14 @@ class History(_Table):
     """
 
     def __init__(
-        self, stretches: Sequence[_wire.Message], *, span_ms: tuple[int, int] | None = None
+        self,
+        stretches: Sequence[_wire.Message],
+        *,
+        span_ms: tuple[int, int] | None = None,
+        has_points: bool = False,
     ) -> None:
         self._tag_histories, self._span_ms = stretches, span_ms
+        self._has_points = has_points
         self.tags: tuple[str, ...] = tuple(
             dict.fromkeys(tag_history.tag for tag_history in self._tag_histories)
         )
@@ -220,6 +225,9 @@ class History(_Table):
 
         A cell has the tag's latest value at that time. It is NaN from a bad sample or the start of
         a gap until the next usable sample. `frame.attrs["units"]` maps each tag to its unit.
+
+        If the samples of an hour have expired and were not all equal, its cells are NaN, with a
+        warning. A query with `points` fills the cells with means.
 
         Args:
             every: The interval between two rows, a whole number of milliseconds.
@@ -262,13 +270,17 @@ class History(_Table):
         return _unpickled, (
             [tag_history.SerializeToString() for tag_history in self._tag_histories],
             self._span_ms,
+            self._has_points,
         )
 
 
-def _unpickled(tag_histories: list[bytes], span_ms: tuple[int, int] | None = None) -> History:
+def _unpickled(
+    tag_histories: list[bytes], span_ms: tuple[int, int] | None = None, has_points: bool = False
+) -> History:
     return History(
         [_wire.pb.TagHistory.FromString(tag_history) for tag_history in tag_histories],
         span_ms=span_ms,
+        has_points=has_points,
     )
 
 

@@ -2,7 +2,8 @@
 //! interval, or at given times.
 //!
 //! A cell has the tag's latest value at the row's time. It is empty from a bad sample or the start
-//! of a gap until the next usable sample. Python's `History.wide` follows the same rule.
+//! of a gap until the next usable sample. An hourly rollup fills cells only if all of its samples
+//! were equal, because a mean is not a reading. Python's `History.wide` follows the same rule.
 
 use crate::csv::{format_time, into_text, write_row};
 use crate::series::Series;
@@ -42,6 +43,8 @@ pub struct Column {
     samples: Vec<(i64, Cell)>,
     /// Sorted, and without overlap.
     gaps: Vec<Range<i64>>,
+    /// The number of hours of which only a mean remains. Their cells are empty.
+    pub hours_of_means: usize,
 }
 
 impl Column {
@@ -189,6 +192,7 @@ impl WideTable {
                 unit: None,
                 samples: vec![],
                 gaps,
+                hours_of_means: 0,
             });
         }
 
@@ -212,7 +216,11 @@ impl WideTable {
 
         let first_row_showing = |time_ms: i64| grid.row_from(time_ms).max(first_row);
         for row in rows {
+            let is_mean = row.min_max.is_some_and(|(min, max)| min < max);
+            column.hours_of_means += usize::from(is_mean);
+
             let cell = match (row.quality, row.text) {
+                _ if is_mean => Cell::Number(f64::NAN),
                 (Quality::Bad(_), _) => Cell::Number(f64::NAN),
                 (_, Some(text)) => Cell::Text(text.into()),
                 (_, None) => Cell::Number(row.value),
@@ -428,6 +436,20 @@ mod tests {
             WideTable::new(0..1, 0, 1).expect_err("no interval").code,
             ErrorCode::BadRequest
         );
+    }
+
+    #[test]
+    fn rollup_fills_cells_only_if_its_samples_were_equal() {
+        let rollups = v1::TagHistory {
+            interval_ms: 2_000,
+            min: wire::encode_f64s(&[2.0, 0.0]),
+            max: wire::encode_f64s(&[2.0, 2.0]),
+            ..message("c/a/t", "", &[(0, 2.0, GOOD), (2_000, 1.0, GOOD)])
+        };
+        let samples = message("c/a/t", "", &[(4_500, 0.0, GOOD)]);
+
+        let text = csv(0..6_000, &[rollups, samples]).expect("a table");
+        assert_eq!(cells(&text), ["c/a/t", "2", "2", "", "", "", "0"]);
     }
 
     #[test]

@@ -70,7 +70,7 @@ def history(
                 rows += len(tag_history.quality)
             if progress:
                 progress(rows)
-        return History(tag_histories, span_ms=span_ms)
+        return History(tag_histories, span_ms=span_ms, has_points=points > 0)
 
     query = yield from _build_query(session, tags, start, end)
     now_ms = round(session.nodes.clock.now() * 1e3)

@@ -3,7 +3,7 @@
 use super::{check_all_matched, query};
 use crate::client::Client;
 use crate::error::CliError;
-use crate::output::{JsonLayout, Output};
+use crate::output::{JsonLayout, Output, note};
 use jiff::tz::{Offset, TimeZone};
 use labkeeper_history::csv::format_time;
 use labkeeper_history::files::DAY_MS;
@@ -104,6 +104,17 @@ pub(super) async fn run(
             .map(|column| column.tag.as_str())
             .collect::<Vec<_>>(),
     )?;
+
+    let with_means = table
+        .columns()
+        .iter()
+        .filter(|column| column.hours_of_means > 0);
+    for column in with_means {
+        note(format!(
+            "warning: {}: the samples of {} hours have expired, so their cells are empty; --csv without --wide prints the hourly means",
+            column.tag, column.hours_of_means
+        ));
+    }
 
     if !output.json {
         return table.into_csv().try_for_each(|chunk| output.text(&chunk));
