@@ -19,12 +19,14 @@
 pub mod block_ends;
 pub mod clock;
 pub mod csv;
+mod edges;
 pub mod exchange;
 pub mod expected;
 pub mod files;
 pub mod filter;
 pub mod footer;
 pub mod gap;
+mod gap_set;
 pub mod head;
 mod held_sample;
 pub mod holes;

@@ -20,6 +20,8 @@ use labkeeper_model::Epoch;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+pub use overlay::recorded_since_ms;
+
 /// How old the newest record may be before the time since then is a gap. An owner writes a record
 /// at least every ten seconds, even without new samples, and replication takes a second or two.
 const SILENCE_MS_MAX: i64 = 15_000;
@@ -238,13 +240,14 @@ fn assemble(
         context,
     ));
 
+    let since_ms = recorded_since_ms(&imported, from_ms);
     for part in &parts {
         let Some(last) = part.chunks.last() else {
             continue;
         };
         let until_ms = successor_start_ms(last.span.epoch).min(to_ms);
         // If a part ends before the range starts, only its last value can still be in effect.
-        let ends_before_range = end_ms(last.span) < from_ms;
+        let ends_before_range = end_ms(last.span) < since_ms;
         for TagPiece { unit, kind, rows } in &part.pieces {
             if runs
                 .last()

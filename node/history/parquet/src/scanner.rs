@@ -2,6 +2,7 @@
 
 use crate::origins::OriginsReader;
 use crate::read::{Cursor, HistoryFile};
+use labkeeper_history::files::DAY_MS;
 use labkeeper_history::footer::{FooterTable, TagRows};
 use labkeeper_history::query::{ChunkInfo, TagPart, TagPiece};
 use labkeeper_history::span::ChunkSpan;
@@ -100,7 +101,11 @@ impl<'r> TagScanner<'r> {
                 tag,
             }
         };
-        let chunks = self.chunks.iter().map(chunk_info).collect();
+        let chunks = self
+            .chunks_around(from_ms, to_ms)
+            .iter()
+            .map(chunk_info)
+            .collect();
 
         let mut pieces = vec![];
         for TagRows {
@@ -127,6 +132,31 @@ impl<'r> TagScanner<'r> {
         }
 
         Ok(TagPart { chunks, pieces })
+    }
+
+    /// Returns the selected chunks that a period needs. A file of recorded rollups has thousands.
+    /// The day before the period is included for the value at its start, and one more chunk on each
+    /// side for the reasons of gaps.
+    fn chunks_around(&self, from_ms: i64, to_ms: i64) -> &[(usize, &'r ChunkSpan)] {
+        let is_imported = self
+            .chunks
+            .first()
+            .is_some_and(|(_, span)| span.is_imported());
+        if is_imported || !self.reader.is_hourly() {
+            return &self.chunks;
+        }
+
+        let since_ms = from_ms.saturating_sub(DAY_MS);
+        let spans = || self.chunks.iter().map(|(_, span)| span);
+        let earlier = spans().take_while(|span| span.to_ms < since_ms).count();
+        let later = spans()
+            .rev()
+            .take_while(|span| span.from_ms > to_ms)
+            .count();
+
+        let first = earlier.saturating_sub(1);
+        let end = self.chunks.len() - later.saturating_sub(1);
+        &self.chunks[first..end.max(first)]
     }
 
     /// Returns the footer lines of `tag`. Tags are sorted by name, so the search restarts from the

@@ -3,6 +3,7 @@
 use crate::former_names::QueriedTag;
 use crate::query::{QueryOptions, TooManyRows};
 use crate::recorder::Recorder;
+use crate::segment_query::SegmentQuery;
 use labkeeper_history::gap::GapReason;
 use labkeeper_history::query::QueryContext;
 use labkeeper_parquet::ExportWriter;
@@ -36,37 +37,34 @@ impl Recorder {
         // An import treats the file's whole period as recorded, so that period must not extend into
         // the future.
         let mut file = ExportWriter::new(segment, from_ms, to_ms.min(context.now_ms))?;
+        let options = QueryOptions {
+            rows_max: TAG_ROWS_MAX,
+            interval_ms: 0,
+        };
+        let query = SegmentQuery::new(self, segment, from_ms..to_ms, context, options);
+        let mut reader = query.reader();
+        let since_ms = if with_value_before { i64::MIN } else { from_ms };
+
         let mut tag_count = 0;
         let mut lacks_records = false;
-
         for tag in tags {
             let series = &tag.series;
-            let options = QueryOptions {
-                rows_max: TAG_ROWS_MAX,
-                interval_ms: 0,
-            };
-            let results = self.query_with_former_names(
-                std::slice::from_ref(tag),
-                (from_ms, to_ms),
-                context,
-                options,
-                |_, result| result,
-            );
             let too_many_rows = |TooManyRows| {
                 io::Error::new(
                     io::ErrorKind::FileTooLarge,
                     format!("{series} has more than {TAG_ROWS_MAX} samples a day"),
                 )
             };
+            let own = reader.read(series).map_err(too_many_rows)?;
+            let result = self
+                .prepend_former_names(tag, own, (from_ms, to_ms), context, options)
+                .map_err(too_many_rows)?;
 
-            let since_ms = if with_value_before { i64::MIN } else { from_ms };
-            for result in results.map_err(too_many_rows)? {
-                lacks_records |= result
-                    .gaps
-                    .iter()
-                    .any(|gap| gap.reason == GapReason::NotHere);
-                file.add(&series.name(), result, since_ms)?;
-            }
+            lacks_records |= result
+                .gaps
+                .iter()
+                .any(|gap| gap.reason == GapReason::NotHere);
+            file.add(&series.name(), result, since_ms)?;
 
             tag_count += 1;
             if file.rows() >= ROWS_MAX {

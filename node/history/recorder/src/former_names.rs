@@ -2,6 +2,7 @@
 
 use crate::query::{QueryOptions, TooManyRows};
 use crate::recorder::Recorder;
+use crate::segment_query::SegmentQuery;
 use labkeeper_history::files::DAY_MS;
 use labkeeper_history::gap::GapReason;
 use labkeeper_history::import::import_segment;
@@ -39,7 +40,8 @@ pub struct PreviousName {
 }
 
 impl Recorder {
-    /// Like [`Self::query_many`], but prepends the history under each tag's former names.
+    /// Queries several tags of one segment, with the history under their former names. It is fastest
+    /// if they are sorted by name. `reduce` converts each result before the next one is built.
     ///
     /// # Errors
     /// Returns [`TooManyRows`] if any one result exceeds the row limit.
@@ -51,29 +53,27 @@ impl Recorder {
         options: QueryOptions,
         mut reduce: impl FnMut(&QueriedTag, QueryResult) -> T,
     ) -> Result<Vec<T>, TooManyRows> {
-        let series: Vec<Series> = queried
-            .iter()
-            .map(|queried| queried.series.clone())
-            .collect();
-        let mut next = queried.iter();
-        let complete = |result: QueryResult| {
-            let queried = next.next()?;
-            Some(
-                self.prepend_former_names(queried, result, (from_ms, to_ms), context, options)
-                    .map(|result| reduce(queried, result)),
-            )
+        let Some(first) = queried.first() else {
+            return Ok(vec![]);
         };
 
-        self.query_many(&series, from_ms, to_ms, context, options, complete)?
-            .into_iter()
-            .flatten()
-            .collect()
+        let segment = first.series.tag.segment();
+        let query = SegmentQuery::new(self, segment, from_ms..to_ms, context, options);
+        let mut reader = query.reader();
+
+        let mut results = Vec::with_capacity(queried.len());
+        for tag in queried {
+            let own = reader.read(&tag.series)?;
+            let result = self.prepend_former_names(tag, own, (from_ms, to_ms), context, options)?;
+            results.push(reduce(tag, result));
+        }
+        Ok(results)
     }
 
     /// A former name ends at the first measured sample of the next name. A reused name also ends at
     /// an imported one, unless this site has recorded it before the rename. A restored history
     /// consists of imports, and must not mix two tags.
-    fn prepend_former_names(
+    pub(crate) fn prepend_former_names(
         &self,
         queried: &QueriedTag,
         mut result: QueryResult,

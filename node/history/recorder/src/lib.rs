@@ -47,6 +47,9 @@ mod retention;
 mod rollup_overlap;
 mod run;
 mod runs;
+mod segment_query;
+#[cfg(test)]
+mod segment_query_tests;
 mod setpoints;
 #[cfg(test)]
 mod simulation;

@@ -1,0 +1,86 @@
+//! Replaces the rollups at the ends of a result. A rollup that reaches beyond the queried period
+//! includes samples that must not count.
+//!
+//! ```text
+//!   period          [─────────────────────────)
+//!   rollups     [───────][───────][───────][───────]
+//!   result          . . .[───────][───────][──]
+//! ```
+
+use crate::query::{QueryResult, SampleRun};
+use crate::rows::Rows;
+use crate::trend::roll_up;
+use std::ops::Range;
+
+impl QueryResult {
+    /// Returns the interval of a rollup that has time both before and after `time_ms`.
+    pub fn rollup_across(&self, time_ms: i64) -> Option<Range<i64>> {
+        self.runs.iter().find_map(|SampleRun { rows, .. }| {
+            let earlier = rows.time_ms.partition_point(|row_ms| *row_ms < time_ms);
+            let (row, rollup) = rows.rollups.range(..earlier).next_back()?;
+            let end_ms = rows.end(*row);
+            (time_ms < end_ms).then(|| end_ms - rollup.interval_ms..end_ms)
+        })
+    }
+
+    /// Returns whether the result has a rollup that reaches into a period.
+    pub fn has_rollup_in(&self, period: &Range<i64>) -> bool {
+        self.runs.iter().any(|SampleRun { rows, .. }| {
+            let is_within =
+                |row: &usize| rows.time_ms[*row] < period.end && rows.end(*row) > period.start;
+            rows.rollups.keys().any(is_within)
+        })
+    }
+
+    /// Replaces the rows before `until_ms` by samples. The last of them may hold beyond that time.
+    pub fn replace_start(&mut self, samples: Self, until_ms: i64) {
+        let later = std::mem::replace(&mut self.runs, samples.runs);
+        for run in later {
+            self.append_rows(run, until_ms..i64::MAX);
+        }
+    }
+
+    /// Replaces the rows of the last interval by a rollup of its samples before `to_ms`.
+    pub fn replace_end(&mut self, samples: &Self, interval: Range<i64>, to_ms: i64) {
+        for run in std::mem::take(&mut self.runs) {
+            self.append_rows(run, i64::MIN..interval.start);
+        }
+
+        let interval_ms = interval.end - interval.start;
+        for run in &samples.runs {
+            let end_ms = samples.end_of_run(run, to_ms);
+            let rollups = SampleRun {
+                unit: run.unit.clone(),
+                kind: run.kind.clone(),
+                rows: roll_up(
+                    &run.rows,
+                    &samples.gaps,
+                    interval.start,
+                    end_ms,
+                    interval_ms,
+                ),
+            };
+            self.append_rows(rollups, interval.start..i64::MAX);
+        }
+    }
+
+    /// Appends the rows of a run whose times lie in a period.
+    fn append_rows(&mut self, mut run: SampleRun, period: Range<i64>) {
+        let all: Rows = std::mem::take(&mut run.rows);
+        let first_row_from = |time_ms: i64| all.time_ms.partition_point(|row_ms| *row_ms < time_ms);
+        let rows = first_row_from(period.start)..first_row_from(period.end);
+        if rows.is_empty() {
+            return;
+        }
+
+        match self.runs.last_mut() {
+            Some(last) if last.unit == run.unit && last.kind == run.kind => {
+                last.rows.extend(&all, rows);
+            }
+            _ => {
+                run.rows.extend(&all, rows);
+                self.runs.push(run);
+            }
+        }
+    }
+}
