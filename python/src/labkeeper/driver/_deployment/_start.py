@@ -69,9 +69,12 @@ def await_start(site: Site, name: str, devices: dict[str, Any]) -> None:
         raise DeployFailed(_failure(path, broken))
     if keys["link"] == "none":  # A program has no instrument that could be off.
         raise DeployFailed(_failure(path, cause))
+
+    remedy = f"check the instrument and the link, and see `labkeeper get '{path}/*'`"
+    if any(qualities[tag][0] == "bad:not_owned" for tag in polled):
+        cause, remedy = "no node controls its segment", "see `labkeeper cluster status --why`"
     echo(
-        f"warning: {path} is configured, but not all of its tags have a value: {cause}; check the "
-        f"instrument and the link, and see `labkeeper get '{path}/*'`",
+        f"warning: {path} is configured, but not all of its tags have a value: {cause}; {remedy}",
         file=sys.stderr,
     )
 
