@@ -127,6 +127,10 @@ forgotten = supply.local(5.5, Kind.RESTART)
 forced = forgotten.senses(9.5, is_met=False)
 # The second step was on its way when the current fell to zero.
 overtaken = forced.writes(10.1, 38).local(11.05, Kind.QUENCH).writes(11.1, 36, 34)
+# The owner goes on stepping after it has lost contact with the site.
+cut_off = EquipmentStory(Supply(), ramp=2).set(0.5, 60).writes(1.1, *range(2, 40, 2))
+cut_off = cut_off.takeover(15, 25)
+turned_off = cut_off.local(19.5, Kind.PANEL, value=0)
 heater = EquipmentStory(Supply(), ramp=2).local(1.5, Kind.PANEL, value=40).senses(9.5, is_met=False)
 
 furnace = EquipmentStory(Furnace(time_constant_s=6), safe=20, safe_ramp=10)
@@ -172,6 +176,7 @@ PAIRS = [
     ("move_keeps_rate", lagging.writes(10.1, 630, 620), lagging.writes(10.1, 300)),
     ("trip_is_one_write", heater.writes(10.1, 0), heater.writes(10.1, 38, 36, 34, 32)),
     ("nothing_restarts", quenched, quenched.writes(7.1, 3.5, 4, 4.5)),
+    ("nothing_restarts", turned_off, turned_off.writes(25.5, 2, 4)),
     ("nothing_restarts", held.set(20, 6).writes(20.1, 6), held.writes(20.1, 7)),
     (
         "nothing_restarts",
@@ -229,6 +234,10 @@ PAIRS = [
 
 EXCUSED = {
     "a step on its way to a quenched magnet": ("nothing_restarts", quenched.writes(7.1, 3.5)),
+    "a change to a step that a cut-off owner could not report": (
+        "nothing_restarts",
+        cut_off.local(19.5, Kind.PANEL, value=30).writes(25.5, 32, 34),
+    ),
     "a late step": (
         "move_keeps_rate",
         forced.writes(10.1, 38).stalls(10, 12).writes(12.1, 34).writes(12.3, 32, 30, 28, 26, 24),

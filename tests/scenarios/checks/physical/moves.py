@@ -149,6 +149,12 @@ def _noticed(truth: Truth, output: Output, act: Act) -> float:
     course += [
         demand.target for demand in open_demands(truth, output, act.time) if demand.is_requested
     ]
+    # An owner that is cut off can report neither its last steps nor this act. To its successor, an
+    # output at one of those steps looks as if the owner had died there.
+    for span in ownership_changes(truth):
+        if span.start <= act.time <= span.end:
+            course += [write.goal for write in writes if write.time >= span.start - STEP_INTERVAL_S]
+
     step_rate = output.rate if output.rate < math.inf else 0
     margin = output.tolerance + step_rate * (STEP_INTERVAL_S + truth.poll_s)
 
