@@ -12,6 +12,7 @@ from rigging import HEAD, good, tool
 import labkeeper
 from labkeeper.driver._code import Code
 from labkeeper.driver._site_file import tags, update_site
+from labkeeper.testing._cluster import _port_reservations, release_ports
 
 os.environ["QT_QPA_PLATFORM"] = "offscreen"
 ignore_host_fonts_and_locale()
@@ -51,6 +52,14 @@ def settled(site):
         "every tag is good",
     )
     return lab
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _release_reserved_ports():
+    """Each reservation holds a file descriptor, and pyserial cannot use one above 1,023."""
+    earlier = set(_port_reservations)
+    yield
+    release_ports(set(_port_reservations) - earlier)
 
 
 @pytest.fixture(scope="session", autouse=True)
