@@ -163,13 +163,18 @@ impl Position {
             };
         }
 
+        // A timeout of a whole move or of a temperature does not say how often a value is renewed.
+        let is_renewal_time = spec.own_reading().is_some()
+            && spec.tag().done.is_none()
+            && verify_timeout(spec) <= POSITION_LAG_MAX;
+
         if (reading - self.moved_to).abs() > tolerance {
+            let has_stalled = (step - self.step_at_move).abs() > tolerance + margin;
+            self.has_fallen_behind |= has_stalled && !is_renewal_time;
             self.moved_to = reading;
             self.step_at_move = step;
         }
         let unanswered = (step - self.step_at_move).abs();
-        // A timeout of a whole move or of a temperature does not say how often a value is renewed.
-        let is_renewal_time = spec.own_reading().is_some() && spec.tag().done.is_none();
         let silence_max = if is_renewal_time {
             response_time
         } else {

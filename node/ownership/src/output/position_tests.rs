@@ -346,6 +346,34 @@ fn steps_lead_a_stalled_supply_by_no_more_than_its_declared_response_time() {
 }
 
 #[test]
+fn magnet_catches_up_after_a_short_stall_before_its_next_step() {
+    let with_done = magnet(Some(0.24), Some("actual"));
+    let without_done = TagSpec {
+        done: None,
+        ..with_done.clone()
+    };
+
+    for tag in [with_done, without_done] {
+        for stall_ms in [2_000, 3_000, 8_000] {
+            let mut rig = Rig::trip(tag.clone(), Equipment::at_rest(7.0, 7.0, 0.8));
+            rig.run(3_000).equipment.speed = 0.0;
+            rig.run(stall_ms).equipment.speed = 0.8;
+
+            // The steps of 2.5 s may be waiting. Further ones would keep it at its own speed.
+            let step = rig.equipment.target.expect("a step");
+            let waiting = rig.equipment.actual - step;
+            assert!(waiting < 0.75, "{stall_ms} ms: {waiting}");
+
+            while rig.equipment.actual - step > 0.25 {
+                assert_eq!(rig.equipment.target, Some(step), "{stall_ms} ms");
+                rig.run(10);
+            }
+            assert_eq!(rig.run(60_000).equipment.actual, 0.0);
+        }
+    }
+}
+
+#[test]
 fn superseded_ramp_has_no_position_for_a_deviation_alarm() {
     let tag = magnet(Some(0.05), Some("actual"));
     let equipment = Equipment::at_rest(1.0, 1.0, 0.1);
