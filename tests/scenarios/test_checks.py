@@ -159,6 +159,10 @@ EXCUSED = {
     ),
     "a stalled owner": ("trip_writes_safe", tripped.stalls(10, 30).takes(30.5, 0)),
     "a takeover in a trip": ("trip_writes_safe", tripped.takeover(11, 20).takes(21.5, 0)),
+    "an output that a new owner has found safe": (
+        "trip_writes_safe",
+        on.logs(3.5, Logged.DISPLACED, 0).takeover(3, 6).trip(19.5),
+    ),
     "a setpoint after the trip": ("ramp_outlasts_trip", released.set(16, 30).takes(16.5, 30)),
     "a stalled ramp": ("ramp_is_quiet", watched.stalls(5, 9).pages(9, "east/d/main/off")),
     "a ramp that progresses": ("not_safe_alarm", discharged),

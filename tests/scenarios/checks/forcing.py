@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from plan import SAFE_ACTION, Kind
+from plan import SAFE_ACTION, TAKEOVERS, Kind
 from record import Entry, Logged
 
 from .causes import leads_to
@@ -32,7 +32,11 @@ def trip_writes_safe(evidence: Evidence) -> Iterator[Verdict]:
             continue
 
         acknowledged = evidence.entries(output.name, ACKNOWLEDGED, end=trip.start)[-1:]
-        was_set = any(not output.is_safe(write.value) for write in acknowledged)
+        was_set = any(
+            not output.is_safe(write.value)
+            and not _was_found_safe(evidence, output, write.time, trip.start)
+            for write in acknowledged
+        )
         if was_set or _stays_on(evidence, output, trip):
             holds = _gets_safe_value(evidence, output, trip.start, deadline)
             yield Verdict(trip.start, holds, f"{output.name} gets its safe value")
@@ -139,6 +143,16 @@ def _ordered_writes(evidence: Evidence, trip: Trip, name: str) -> list[Entry]:
     readings = evidence.reads(name, evidence.before(trip.start, REACTION_S), trip.start)
     seems_safe = any(not output.is_on(reading.value) for reading in readings)
     return [] if output.has_safe_rate or seems_safe else writes
+
+
+def _was_found_safe(evidence: Evidence, output: Output, start: float, end: float) -> bool:
+    """Whether the output fell to its safe value, and a new owner then took it over like that."""
+    resets = evidence.entries(output.name, [Logged.DISPLACED], start, end)[-1:]
+    return any(
+        output.is_safe(reset.value) and reset.time < takeover.answered < end
+        for reset in resets
+        for takeover in evidence.acts(TAKEOVERS)
+    )
 
 
 def _stays_on(evidence: Evidence, output: Output, trip: Trip) -> bool:
