@@ -77,8 +77,8 @@ pub fn reconcile_device(
     spec.tags.iter().filter_map(reconcile_tag).collect()
 }
 
-/// Returns the outputs of a segment that a takeover would change, given the latest samples. It is
-/// empty at the home node, because only the return there waits for them.
+/// Returns the outputs of a segment that a takeover would change or interrupt, given the latest
+/// samples. It is empty at the home node, because only the return there waits for them.
 pub fn differing_outputs(
     machine: &Machine,
     segment: &str,
@@ -98,6 +98,10 @@ pub fn differing_outputs(
     }
 
     for (path, device, spec) in site.tags_of(segment) {
+        if is_on_its_way_back(machine, &path, spec, &latest) {
+            outputs.insert(path);
+            continue;
+        }
         if !matches!(spec.takeover, Takeover::Safe | Takeover::Reassert) {
             continue;
         }
@@ -134,6 +138,32 @@ pub fn differing_outputs(
         }
     }
     outputs
+}
+
+/// Returns whether an interlock forces an output that does not read its safe value. After a reset of
+/// the device, only the owner knows that it is ramping that output back.
+fn is_on_its_way_back(
+    machine: &Machine,
+    path: &TagPath,
+    spec: &TagSpec,
+    latest: impl Fn(&TagPath) -> Option<Sample>,
+) -> bool {
+    let Some(safe) = spec
+        .safe_value()
+        .filter(|_| machine.forcing_interlock(path).is_some())
+    else {
+        return false;
+    };
+    let Some(verify) = Name::new(path.tag())
+        .ok()
+        .and_then(|name| spec.verification(&name, &safe))
+    else {
+        return false;
+    };
+
+    let sample = latest(path);
+    let value = sample.as_ref().and_then(current_value);
+    value.is_some_and(|value| !value.within(&safe, verify.tolerance))
 }
 
 fn override_of(machine: &Machine, path: &TagPath, spec: &TagSpec) -> PolicyOverride {

@@ -243,6 +243,13 @@ impl Machine {
         // Only the owner sees a change at the front panel, or a safe value that is still on its way.
         let is_differing = self.differing_outputs(tag.segment()).contains(&tag);
 
+        if is_differing
+            && self.feature_level >= FeatureLevel::Six
+            && self.forcing_interlock(&tag).is_some()
+        {
+            return Some(Disturbance::Move(tag));
+        }
+
         match spec.takeover {
             Takeover::Reassert if is_differing => Some(Disturbance::Reassertion(tag)),
             Takeover::Safe if is_differing || self.may_be_on(&tag) => {

@@ -231,6 +231,22 @@ fn return_waits_for_an_output_that_its_owner_reads_as_on() {
 }
 
 #[test]
+fn return_waits_while_a_trip_brings_a_displaced_output_back() {
+    let (mut lab, _) = Lab::with_leak_sensor(FeatureLevel::Six, None);
+    let mut dump = lab.machine.dump();
+    let state = dump.interlocks.states.entry(name("dry")).or_default();
+    state.latched = true;
+    lab.machine = Machine::restore(dump);
+
+    for differing in [&["pump"][..], &[]] {
+        lab.report_paths(NODE, &[], differing);
+        let waits_for = lab.machine.return_waits_for("hall");
+        let is_moving = waits_for.contains(&Disturbance::Move(path("pump")));
+        assert_eq!(is_moving, !differing.is_empty(), "{waits_for:?}");
+    }
+}
+
+#[test]
 fn return_does_not_lock_an_output_that_is_in_use() {
     let mut lab = Lab::with(FeatureLevel::Five, site_with_home(Takeover::Hold));
     lab.add_standby();
