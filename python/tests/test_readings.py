@@ -240,12 +240,9 @@ def test_wide_holds_values_but_not_across_gaps_or_bad_samples():
             last = max((time for time in times if time <= row), default=None)
             is_good = last is not None and qualities[times.index(last)] == GOOD
             is_held = is_good and not any(
-                a <= row and last < b and not a == last == row for a, b in gaps
+                a <= row and last < b and last != row for a, b in gaps
             )
-            # The node reports no samples inside a gap, so the time after such a sample is not
-            # specified.
-            if not any(last is not None and a < last < b <= row for a, b in gaps):
-                assert cell == last if is_held else np.isnan(cell), (seed, row)
+            assert cell == last if is_held else np.isnan(cell), (seed, row)
 
 
 def test_wide_has_a_column_for_each_tag_with_its_text_and_unit():

@@ -8,10 +8,12 @@ pub(crate) mod check;
 pub mod export;
 pub mod follow;
 pub(crate) mod forward;
+pub mod import_file;
 pub mod ingest;
 mod missing;
 mod overlap;
 mod piecewise;
+pub mod remove;
 mod route;
 mod route_follow;
 pub(crate) mod series_filter;
@@ -28,7 +30,7 @@ use labkeeper_history::gap::{Gap, GapDetail, GapReason};
 use labkeeper_history::query::{QueryContext, QueryResult};
 use labkeeper_history::series::{Series, has_setpoint};
 use labkeeper_history::trend::{self, HOUR_MS};
-use labkeeper_history::{summary, wire};
+use labkeeper_history::wire;
 use labkeeper_host::clock;
 use labkeeper_host::task::{spawn, spawn_blocking};
 use labkeeper_model::site::{DeviceSpec, FormerName, TagSpec};
@@ -482,10 +484,10 @@ impl History {
             let segment = series.tag.segment();
             let queried = self.recorder_query(series.clone());
             let context = Arc::new(self.segment_state(segment));
-            let summaries = reader
+            let statistics = reader
                 .read_summary(&queried, (query.from_ms, query.to_ms(segment)), &context)
                 .await?;
-            messages.extend(summary::messages(&series.to_string(), summaries));
+            messages.extend(statistics.into_messages(&series.to_string()));
         }
 
         Ok(messages)

@@ -11,7 +11,7 @@
 
 use crate::grpc::{pre_encoded, streams};
 use crate::http::request::{
-    body, large_body, no_query, optional_body, query, site_body, with_headers,
+    body, body_alone, large_body, no_query, optional_body, query, site_body, with_headers,
 };
 use crate::http::{self, health, lite, live, queries, view};
 use crate::rpc::{Needs, Rpc, between_nodes, stream, unary};
@@ -22,8 +22,8 @@ use labkeeper_api::run_data::{download, read, write};
 use labkeeper_api::tags::Tags;
 use labkeeper_api::{
     access, alarms, arrays, audit, cluster, commands, control, device, drain, driver_hosts,
-    explore, interlocks, keys, logbook, measure, metrics, notifications, oidc, operate, outage,
-    recovery, run_records, runs, set_and_measure, site, site_edit, site_text, site_time,
+    explore, history, interlocks, keys, logbook, measure, metrics, notifications, oidc, operate,
+    outage, recovery, run_records, runs, set_and_measure, site, site_edit, site_text, site_time,
     tree_routing, voters,
 };
 use labkeeper_model::access::{AccessTarget, Permission};
@@ -138,6 +138,7 @@ pub(crate) fn row(call: Call) -> Rpc {
         ExportHistory => stream(VIEW,      streams::export_history),
         CheckHistory  => stream(VIEW,      streams::check_history),
         IngestHistory => Rpc::new(OPERATE, streams::ingest_history()).custom_post("/api/v1/history", http::history::ingest).large(),
+        RemoveImportedHistory => unary(CONFIGURE, history::remove::remove).post("/api/v1/history/remove", body_alone),
 
         // The audit log and the logbook
         ListAudit    => unary(VIEW,           audit::list)   .get("/api/v1/audit", queries::audit),

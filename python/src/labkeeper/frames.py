@@ -156,15 +156,17 @@ def _held_values(tag_histories: list[Message], grid: Array) -> Array:
         value = np.where(is_string, text, value) if is_string.any() else value
     value[_lookup(quality.tobytes(), _IS_BAD, bool)] = np.nan
     held: Array = value[np.searchsorted(time, grid, "right") - 1]
-    # The row of an interval can begin inside a gap.
+
+    # The row of an interval can begin inside a gap. A sample there is valid only at its own time.
+    has_intervals = any(tag_history.interval_ms for tag_history in tag_histories)
+    ends = np.append(time, np.iinfo("i8").max)
     for gap in (gap for tag_history in tag_histories for gap in tag_history.gaps):
-        held[slice(*np.searchsorted(grid, (gap.from_unix_ms, gap.to_unix_ms)))] = np.nan
-    if not any(tag_history.interval_ms for tag_history in tag_histories):
-        # The gap after an import starts at its last sample, which still fills its own row.
+        end_ms = gap.to_unix_ms if has_intervals else ends[np.searchsorted(time, gap.to_unix_ms)]
+        held[slice(*np.searchsorted(grid, (gap.from_unix_ms, end_ms)))] = np.nan
+
+    if not has_intervals:
         first = np.searchsorted(time, grid).clip(max=len(time) - 1)
-        is_exact = (time[first] == grid) & np.isin(
-            grid, [gap.from_unix_ms for tag_history in tag_histories for gap in tag_history.gaps]
-        )
+        is_exact = time[first] == grid
         held[is_exact] = value[first[is_exact]]
     return held
 

@@ -4,6 +4,7 @@
 mod backup;
 mod copies;
 mod files;
+mod remove;
 
 use anyhow::{Context as _, ensure};
 use labkeeper_proto::v1::history_service_client::HistoryServiceClient;

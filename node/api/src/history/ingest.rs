@@ -19,6 +19,7 @@ use labkeeper_model::access::{AccessTarget, Permission};
 use labkeeper_model::site::{SiteSpec, TagSpec, ValueType};
 use labkeeper_model::{ErrorCode, Name, NodeId, Scope};
 use labkeeper_proto::v1;
+use labkeeper_recorder::Keep;
 use std::collections::BTreeMap;
 
 /// Maximum samples per message. At 17 bytes or more each, they take 4.5 MB.
@@ -29,7 +30,7 @@ pub const MESSAGE_BYTES_MAX: usize = 8 << 20;
 /// once an hour.
 const DEFAULT_HOLD_MS: i64 = HOUR_MS;
 /// How far the clock of the data source may be ahead.
-const AHEAD_MS_MAX: i64 = 10_000;
+pub(super) const AHEAD_MS_MAX: i64 = 10_000;
 
 /// One import by one caller. It can span many messages.
 pub struct Import {
@@ -58,21 +59,7 @@ impl Import {
         request: v1::IngestHistoryRequest,
     ) -> Result<v1::IngestHistoryResponse, ApiError> {
         let site = self.proposals.read(|machine| machine.site().clone());
-        let device = |tag: &str| {
-            Name::new(
-                Series::parse(tag)
-                    .ok()
-                    .filter(|series| site.tag(&series.tag).is_some())?
-                    .tag
-                    .device(),
-            )
-            .ok()
-        };
-        let access_target = |tag: &str| {
-            device(tag).map_or(AccessTarget::Site, |device| {
-                AccessTarget::Scope(Scope::Device(device))
-            })
-        };
+        let access_target = |tag: &str| access_target(&site, tag);
 
         request.tags.iter().try_for_each(|series| {
             self.proposals
@@ -123,6 +110,7 @@ impl Import {
             response.samples += compared.batch.samples.len() as u64;
             response.replaced += compared.overlap.replaced.len() as u64;
             response.skipped += compared.overlap.skipped.len() as u64;
+            response.interleaved += compared.overlap.interleaved;
             response.skipped_by_tag.append(&mut compared.skipped_by_tag);
             if dry_run {
                 continue;
@@ -146,7 +134,39 @@ impl Import {
     }
 }
 
+/// Returns the device of a series, or the whole site if its tag is not configured.
+pub(super) fn access_target(site: &SiteSpec, series: &str) -> AccessTarget {
+    let configured = Series::parse(series)
+        .ok()
+        .filter(|series| site.tag(&series.tag).is_some());
+    match configured.and_then(|series| Name::new(series.tag.device()).ok()) {
+        Some(device) => AccessTarget::Scope(Scope::Device(device)),
+        None => AccessTarget::Site,
+    }
+}
+
+/// The error for data that did not reach the disk.
+pub(super) fn not_written() -> ApiError {
+    ApiError::new(
+        ErrorCode::DiskFull,
+        "the history cannot be written at this node",
+    )
+}
+
 impl History {
+    /// Returns the id and the name of this node.
+    pub(super) fn own_node(&self) -> Result<(NodeId, String), ApiError> {
+        let Some(identity) = self.tags.cluster.identity() else {
+            return Err(ApiError::new(
+                ErrorCode::NotInitialised,
+                "this node belongs to no site yet",
+            ));
+        };
+
+        let id = identity.node_id;
+        Ok((id, self.tags.cluster.read(|machine| machine.node_name(id))))
+    }
+
     /// Validates all samples of a message, and compares them with the existing history.
     ///
     /// # Errors
@@ -157,18 +177,15 @@ impl History {
         request: v1::IngestHistoryRequest,
     ) -> Result<Vec<ComparedBatch>, ApiError> {
         let site = self.tags.cluster.read(|machine| machine.site().clone());
-        let identity = self.tags.cluster.identity();
-        let me = identity
-            .ok_or_else(|| {
-                ApiError::new(
-                    ErrorCode::NotInitialised,
-                    "this node belongs to no site yet",
-                )
-            })?
-            .node_id;
-        let node = (me, self.tags.cluster.read(|machine| machine.node_name(me)));
+        let node = self.own_node()?;
+        let keep = if request.keep_existing {
+            Keep::Everything
+        } else if request.replace_rollups {
+            Keep::Nothing
+        } else {
+            Keep::Rollups
+        };
 
-        let keep_existing = request.keep_existing;
         // Parsing is slow, and must not block the async runtime's threads.
         let batches = spawn_blocking(move || parse_batches(request, &site, &node))
             .await
@@ -176,7 +193,7 @@ impl History {
 
         let mut compared = vec![];
         for (batch, rollups) in batches.into_values() {
-            compared.push(self.compare(batch, rollups, keep_existing).await?);
+            compared.push(self.compare(batch, rollups, keep).await?);
         }
         Ok(compared)
     }
@@ -215,10 +232,7 @@ impl History {
         if is_stored {
             Ok(())
         } else {
-            Err(ApiError::new(
-                ErrorCode::DiskFull,
-                "the history cannot be written at this node",
-            ))
+            Err(not_written())
         }
     }
 }
@@ -289,6 +303,7 @@ fn parse_batches(
                     tags: vec![],
                     samples: buffer.take().unwrap_or_default(),
                     hold_ms,
+                    tag_holds_ms: BTreeMap::new(),
                     coverage: coverage.clone(),
                 },
                 vec![],
@@ -321,6 +336,11 @@ fn parse_batches(
                 ));
             }
             None => batch.tags.push(header),
+        }
+
+        if message.hold_ms > 0 {
+            let hold_ms = i64::try_from(message.hold_ms).unwrap_or(i64::MAX);
+            batch.tag_holds_ms.insert(number, hold_ms);
         }
 
         let first_new_sample = batch.samples.len();
@@ -471,6 +491,7 @@ fn hourly_rollups(message: &v1::TagHistory) -> Result<Vec<Rollup>, ApiError> {
             max,
             held_ms,
             interval_ms: HOUR_MS,
+            last: None,
         })
         .collect();
 

@@ -1,5 +1,5 @@
-//! Finds the measurements that an import replaces, applies `keep_existing`, and refuses an import
-//! that would hide samples.
+//! Finds the measurements that an import replaces, leaves out what it must not replace, and refuses
+//! an import that would hide samples.
 
 use super::{History, OPEN_TIMEOUT, ROWS_MAX, internal_error, too_many_samples};
 use crate::error::ApiError;
@@ -9,20 +9,30 @@ use labkeeper_history::rows::Rollup;
 use labkeeper_history::series::Series;
 use labkeeper_host::task::spawn_blocking;
 use labkeeper_model::ErrorCode;
-use labkeeper_recorder::{CompareError, ImportComparison, Overlap};
+use labkeeper_recorder::{CompareError, ImportComparison, Keep, Overlap};
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use tokio::time::timeout;
 
 /// The most tags that one audit entry names. They fill a few lines.
 const NAMED_TAGS_MAX: usize = 10;
+
+/// Lists the first tags for an audit entry.
+pub(super) fn name_some(mut tags: impl Iterator<Item = String>) -> String {
+    let names: Vec<String> = tags.by_ref().take(NAMED_TAGS_MAX).collect();
+    let others = if tags.next().is_some() {
+        " and others"
+    } else {
+        ""
+    };
+    format!("{}{others}", names.join(", "))
+}
 
 /// The rows of one segment that are to be stored, and their effect on the existing history.
 pub(super) struct ComparedBatch {
     pub batch: ImportBatch,
     pub rollups: Vec<Rollup>,
     pub overlap: Overlap,
-    /// The number of samples that `keep_existing` has left out, by tag.
+    /// The number of samples that were left out, by tag.
     pub skipped_by_tag: BTreeMap<String, u64>,
 }
 
@@ -40,33 +50,30 @@ impl ComparedBatch {
                 self.batch.segment, self.batch.tags[*number as usize].tag
             )
         };
-        let names: Vec<String> = numbers.iter().take(NAMED_TAGS_MAX).map(name).collect();
-        let others = if numbers.len() > names.len() {
-            " and others"
-        } else {
-            ""
-        };
-
+        let tags = name_some(numbers.iter().map(name));
         let count = replaced.len();
-        let tags = names.join(", ");
         let cause = &self.batch.cause;
         Some((
-            names.first()?.clone(),
+            name(numbers.first()?),
             format!(
-                "IngestHistory: replaces {count} measured samples of {tags}{others}, {from} to {to}; {cause:.200}"
+                "IngestHistory: replaces {count} measured samples of {tags}, {from} to {to}; {cause:.200}"
             ),
         ))
     }
 }
 
-/// The code is that of an import that cannot be written.
-fn unreadable(error: &io::Error) -> ApiError {
-    ApiError::new(
-        ErrorCode::DiskFull,
-        format!(
-            "this node cannot read its history: {error}; check its disk, or import at another node"
+/// Explains why the existing history cannot be read.
+pub(super) fn read_error(error: CompareError) -> ApiError {
+    match error {
+        CompareError::TooManyRows => too_many_samples(),
+        // The code is that of an import that cannot be written.
+        CompareError::Unreadable(error) => ApiError::new(
+            ErrorCode::DiskFull,
+            format!(
+                "this node cannot read its history: {error}; check its disk, or import at another node"
+            ),
         ),
-    )
+    }
 }
 
 impl History {
@@ -74,7 +81,7 @@ impl History {
         &self,
         mut batch: ImportBatch,
         mut rollups: Vec<Rollup>,
-        keep_existing: bool,
+        keep: Keep,
     ) -> Result<ComparedBatch, ApiError> {
         // The comparison fails if the history has not opened by then.
         let _ = timeout(OPEN_TIMEOUT, self.recorder.wait_until_opened()).await;
@@ -106,18 +113,15 @@ impl History {
                 tags: &tags,
                 samples: &batch.samples,
                 interval_ms,
-                keep_existing,
+                keep,
+                is_restore: batch.coverage.is_some(),
                 context,
                 rows_max: ROWS_MAX,
             };
-            let overlap =
-                history
-                    .recorder
-                    .compare_import(&import)
-                    .map_err(|error| match error {
-                        CompareError::TooManyRows => too_many_samples(),
-                        CompareError::Unreadable(error) => unreadable(&error),
-                    })?;
+            let overlap = history
+                .recorder
+                .compare_import(&import)
+                .map_err(read_error)?;
 
             // Restored history has the true start of each tag.
             if batch.coverage.is_none()

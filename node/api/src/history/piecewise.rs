@@ -12,8 +12,8 @@ use super::{ROWS_MAX, internal_error, too_many_samples};
 use crate::error::ApiError;
 use labkeeper_history::files::DAY_MS;
 use labkeeper_history::gap::normalize_gaps;
-use labkeeper_history::query::{QueryContext, QueryResult, SampleRun};
-use labkeeper_history::summary::{self, Summary};
+use labkeeper_history::query::{QueryContext, QueryResult};
+use labkeeper_history::statistics::Statistics;
 use labkeeper_history::trend;
 use labkeeper_host::task::spawn_blocking;
 use labkeeper_recorder::{QueriedTag, QueryOptions, Recorder, TooManyRows};
@@ -58,19 +58,14 @@ impl PiecewiseReader {
         query: &QueriedTag,
         (from_ms, to_ms): (i64, i64),
         context: &Arc<QueryContext>,
-    ) -> Result<Vec<Summary>, ApiError> {
-        let mut total = vec![];
+    ) -> Result<Statistics, ApiError> {
+        let mut total = Statistics::default();
         let options = QueryOptions {
             rows_max: ROWS_MAX,
             interval_ms: 0,
         };
-        let reduce =
-            |result, (from_ms, to_ms): (i64, i64)| summary::summarize(result, from_ms, to_ms);
-        let append = |piece: Vec<Summary>, _| {
-            piece
-                .into_iter()
-                .for_each(|next| summary::append(&mut total, next))
-        };
+        let reduce = |result, (from_ms, to_ms): (i64, i64)| Statistics::of(&result, from_ms..to_ms);
+        let append = |piece: Statistics, _| total.append(&piece);
 
         self.read(query, (from_ms, to_ms), context, options, reduce, append)
             .await?;
@@ -107,7 +102,6 @@ impl PiecewiseReader {
 
         let mut at_ms = from_ms;
         let mut length_ms = DAY_MS;
-        let mut held_sample: Option<SampleRun> = None;
         while at_ms < to_ms {
             let until_ms = if at_ms < first_ms {
                 first_ms
@@ -125,14 +119,6 @@ impl PiecewiseReader {
             let recorder = self.recorder.clone();
             let query = [query.clone()];
             let context = context.clone();
-            let mut held_before = held_sample.clone();
-            let mut reduce_piece = move |mut result: QueryResult| {
-                if let Some(held) = held_before.take() {
-                    result.start_with(held, at_ms);
-                }
-                let held_after = result.held_sample();
-                (reduce(result, (at_ms, until_ms)), held_after)
-            };
 
             let piece = spawn_blocking(move || {
                 let _thread = thread_permit;
@@ -141,15 +127,14 @@ impl PiecewiseReader {
                     (at_ms, until_ms),
                     &context,
                     options,
-                    |_, result| reduce_piece(result),
+                    |_, result| reduce(result, (at_ms, until_ms)),
                 )
             });
 
             match piece.await.map_err(internal_error)? {
                 Ok(pieces) => {
-                    for (piece, held_after) in pieces {
+                    for piece in pieces {
                         append(piece, until_ms);
-                        held_sample = held_after;
                     }
                     at_ms = until_ms;
                     length_ms = DAY_MS.min(length_ms * 2);
@@ -203,6 +188,7 @@ mod tests {
     use super::*;
     use labkeeper_history::gap::{Gap, GapDetail, GapReason};
     use labkeeper_history::import::ImportBatch;
+    use labkeeper_history::query::SampleRun;
     use labkeeper_history::record::{TagHeader, TagSample};
     use labkeeper_history::rows::Rows;
     use labkeeper_history::series::Series;
@@ -316,6 +302,7 @@ mod tests {
                     tags,
                     samples: samples.collect(),
                     hold_ms: 3_600_000,
+                    tag_holds_ms: Default::default(),
                     coverage: None
                 })
                 .await

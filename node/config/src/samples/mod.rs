@@ -52,10 +52,6 @@ const REPORTED_ROWS_MAX: usize = 20;
 /// The maximum number of row ranges that one warning lists. This many fill a few lines of a
 /// terminal.
 const LISTED_RANGES_MAX: usize = 50;
-/// An imported value stays valid for `HOLD_FACTOR` times the median sample interval, but for at
-/// least `HOLD_MS_MIN` milliseconds.
-const HOLD_MS_MIN: i64 = 3_600_000;
-const HOLD_FACTOR: i64 = 10;
 /// The column of the long format that has text values, as in the table of a database sink.
 const TEXT_COLUMN: &str = "text";
 
@@ -142,9 +138,6 @@ impl SamplesFormat {
 pub struct Samples {
     /// The samples of each tag or setpoint, sorted by time and in the tag's unit.
     pub tags: Vec<(SeriesName, SampleRun)>,
-    /// How long a value stays valid if no other follows, in milliseconds. It is ten times the
-    /// longest median sample interval, and at least an hour.
-    pub hold_ms: i64,
     pub warnings: Vec<Finding>,
 }
 
@@ -165,15 +158,8 @@ pub fn parse_samples<'s>(
         return Err(diagnostics.into_error());
     };
 
-    let hold_ms = tags
-        .iter()
-        .map(|(_, run)| median_interval_ms(&run.rows.time_ms) * HOLD_FACTOR)
-        .max()
-        .unwrap_or(0)
-        .max(HOLD_MS_MIN);
     Ok(Samples {
         tags,
-        hold_ms,
         warnings: diagnostics.finish()?,
     })
 }
@@ -326,17 +312,6 @@ fn warn_about_rows(
             remedy,
         ),
     );
-}
-
-/// Returns the median interval between consecutive samples.
-fn median_interval_ms(times: &[i64]) -> i64 {
-    let mut intervals: Vec<i64> = times.windows(2).map(|pair| pair[1] - pair[0]).collect();
-    let middle = intervals.len() / 2;
-    if intervals.is_empty() {
-        0
-    } else {
-        *intervals.select_nth_unstable(middle).1
-    }
 }
 
 /// An error in a row, with the column that caused it.

@@ -391,8 +391,8 @@ fn exported_history_can_be_imported() {
         ("degC", 20.5, "bad:timeout")
     );
     assert_eq!(
-        (state.tag.tag(), idle.rows.text[&0].as_str(), read.hold_ms),
-        ("state", "=idle", HOLD_MS_MIN)
+        (state.tag.tag(), idle.rows.text[&0].as_str()),
+        ("state", "=idle")
     );
     let setpoints = format!(
         "tag,time,value,unit,min,max,quality\n{A}@setpoint,2025-12-31T10:00:00.000Z,21,degC,,,good\n"

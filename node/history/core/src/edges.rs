@@ -26,9 +26,9 @@ impl QueryResult {
     /// Returns whether the result has a rollup that reaches into a period.
     pub fn has_rollup_in(&self, period: &Range<i64>) -> bool {
         self.runs.iter().any(|SampleRun { rows, .. }| {
-            let is_within =
-                |row: &usize| rows.time_ms[*row] < period.end && rows.end(*row) > period.start;
-            rows.rollups.keys().any(is_within)
+            let earlier = rows.time_ms.partition_point(|row_ms| *row_ms < period.end);
+            let latest = rows.rollups.range(..earlier).next_back();
+            latest.is_some_and(|(row, _)| rows.end(*row) > period.start)
         })
     }
 

@@ -37,22 +37,24 @@ pub fn day_digests(files: &[StoredFile]) -> Vec<DayDigest> {
         );
     }
 
-    let crc32 = |chunks: &ChunkEnds| {
-        let mut hasher = crc32fast::Hasher::new();
-        chunks
-            .iter()
-            .flat_map(|((epoch, first), next)| [epoch.0, *first, *next])
-            .for_each(|number| hasher.update(&number.to_le_bytes()));
-        hasher.finalize()
-    };
-
     all.into_iter()
         .map(|((segment, day), chunks)| DayDigest {
             segment: segment.to_owned(),
             day,
-            crc32: crc32(&chunks),
+            crc32: chunks_crc32(&chunks),
         })
         .collect()
+}
+
+/// Returns a checksum of the chunk keys and their ends.
+pub fn chunks_crc32(chunks: &ChunkEnds) -> u32 {
+    let mut hasher = crc32fast::Hasher::new();
+    for ((epoch, first), next) in chunks {
+        for number in [epoch.0, *first, *next] {
+            hasher.update(&number.to_le_bytes());
+        }
+    }
+    hasher.finalize()
 }
 
 /// Returns the files of the days whose digests differ from another node's, newest first.

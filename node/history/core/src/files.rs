@@ -8,6 +8,7 @@
 //! Each file's footer describes its contents. There is no separate index that could disagree with
 //! the files.
 
+use crate::import::base_segment;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
@@ -169,18 +170,38 @@ pub fn files_to_delete(
     let mut bytes: u64 = files.values().sum();
     let mut by_day: Vec<(&FileName, u64)> =
         files.iter().map(|(name, bytes)| (name, *bytes)).collect();
-    by_day.sort_by_key(|(name, _)| (name.day, name.number));
+    // A day's corrections must outlive the samples that they correct.
+    let is_imported = |name: &FileName| base_segment(&name.segment) != name.segment;
+    by_day.sort_by_key(|(name, _)| (name.day, is_imported(name), name.number));
 
     let should_delete = |(name, size): &(&FileName, u64)| {
         let should_delete = name.day < oldest_day || bytes > bytes_max;
         bytes -= if should_delete { *size } else { 0 };
         should_delete
     };
-    by_day
+    let mut deleted: Vec<FileName> = by_day
         .into_iter()
         .take_while(should_delete)
         .map(|(name, _)| name.clone())
-        .collect()
+        .collect();
+
+    // The rollups of a day's recording include its corrections, which would then count twice.
+    let last_day = deleted.last().map(|last| last.day);
+    let of_last_day = || files.keys().filter(|name| Some(name.day) == last_day);
+    let is_recording_deleted = |segment: &str| {
+        let mut recorded = of_last_day()
+            .filter(|name| name.segment == segment)
+            .peekable();
+        recorded.peek().is_some() && recorded.all(|name| deleted.contains(name))
+    };
+    let imports: Vec<FileName> = of_last_day()
+        .filter(|name| is_imported(name) && !deleted.contains(name))
+        .filter(|name| is_recording_deleted(base_segment(&name.segment)))
+        .cloned()
+        .collect();
+
+    deleted.extend(imports);
+    deleted
 }
 
 #[cfg(test)]

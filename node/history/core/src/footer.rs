@@ -7,8 +7,10 @@
 //!   sums   46263  1950                              offset and length of the embedded file of rollups
 //!   origins  45120  1143                            offset and length of the embedded file of row origins
 //!   table  lab-a  the owner's session ran out       the recording node, and why it became the owner
-//!   chunk  0  7  1200  1800  1797763977000  …       table, epoch, first record, record after the last, from, to
+//!   chunk  0  7  1200  1800  1797763977000  …       table, epoch, first record, record after the last, from, to;
+//!                                                   in resolved rollups also the checksum of their inputs
 //!   loss   1797763980000  …                         a loss in that chunk: from, to, reason, samples, and its tag if it has one
+//!   removal  1797763980000  …                       what that chunk takes back of earlier imports: from, to, tag
 //!   ends   adc/a,adc/b  1201:1797763977950,…        tags with blocks in that chunk; each record with the time of their last sample
 //!   tag    600  0  f32  chiller-1/outlet  degC  60000     rows, tables, type, name, unit, maximum sample interval in ms;
 //!                                                         tag lines are in row order
@@ -18,7 +20,7 @@
 //! to a line.
 
 use crate::gap::GapReason;
-use crate::record::Loss;
+use crate::record::{Loss, RemovedPeriod};
 use crate::span::ChunkSpan;
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -188,12 +190,15 @@ impl FileFooter {
                 to_ms,
                 losses,
                 block_ends,
+                removals,
+                inputs,
             },
         ) in &self.chunks
         {
+            let inputs = inputs.map_or_else(String::new, |crc32| format!("\t{crc32}"));
             let _ = writeln!(
                 text,
-                "chunk\t{table}\t{epoch}\t{first}\t{next}\t{from_ms}\t{to_ms}"
+                "chunk\t{table}\t{epoch}\t{first}\t{next}\t{from_ms}\t{to_ms}{inputs}"
             );
 
             for Loss {
@@ -212,6 +217,14 @@ impl FileFooter {
                     "loss\t{from_ms}\t{to_ms}\t{}\t{samples}{tag}",
                     reason.as_str()
                 );
+            }
+            for RemovedPeriod {
+                tag,
+                from_ms,
+                to_ms,
+            } in removals
+            {
+                let _ = writeln!(text, "removal\t{from_ms}\t{to_ms}\t{tag}");
             }
             block_ends.write_lines(&mut text);
         }
@@ -249,6 +262,7 @@ impl FileFooter {
                         next: next.parse().ok()?,
                         from_ms: from_ms.parse().ok()?,
                         to_ms: to_ms.parse().ok()?,
+                        inputs: fields.get(7).and_then(|crc32| crc32.parse().ok()),
                         ..ChunkSpan::default()
                     };
                     footer.chunks.push((table.parse().ok()?, span));
@@ -264,6 +278,13 @@ impl FileFooter {
                         tag,
                     };
                     footer.chunks.last_mut()?.1.losses.push(loss);
+                }
+                ["removal", from_ms, to_ms, tag, ..] => {
+                    footer.chunks.last_mut()?.1.removals.push(RemovedPeriod {
+                        tag: tag.to_owned(),
+                        from_ms: from_ms.parse().ok()?,
+                        to_ms: to_ms.parse().ok()?,
+                    });
                 }
                 ["ends", tags, ends, ..] => footer
                     .chunks

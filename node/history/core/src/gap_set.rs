@@ -2,7 +2,7 @@
 //! of gaps outside its period, because years of imports have a part for each day.
 
 use crate::gap::{Gap, GapDetail, GapReason, normalize_gaps};
-use crate::span::ChunkSpan;
+use crate::query::ChunkInfo;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -42,22 +42,22 @@ impl GapSet {
 
     /// Removes the time that an imported chunk covers. The chunk's own gaps stay open. They take the
     /// imported reason if the existing one is only `Expired` or `Lost`.
-    pub(crate) fn fill(&mut self, span: &ChunkSpan) {
-        let covered: Vec<Gap> = self.within(span.from_ms..span.to_ms).cloned().collect();
+    pub(crate) fn fill(&mut self, chunk: &ChunkInfo<'_>) {
+        let covered: Vec<Gap> = self.within(chunk.from_ms..chunk.to_ms).cloned().collect();
         for gap in covered {
             self.0.remove(&gap.from_ms);
-            self.insert_part(&gap, i64::MIN..span.from_ms);
-            self.insert_part(&gap, span.to_ms..i64::MAX);
+            self.insert_part(&gap, i64::MIN..chunk.from_ms);
+            self.insert_part(&gap, chunk.to_ms..i64::MAX);
 
             let has_vague_reason = matches!(gap.reason, GapReason::Expired | GapReason::Lost);
-            for loss in &span.losses {
+            for loss in chunk.span.losses_of(chunk.tag) {
                 let mut open = gap.clone();
                 if has_vague_reason && loss.reason != GapReason::Expired {
                     open.reason = loss.reason;
                     open.detail = GapDetail::None;
                 }
 
-                let period = loss.from_ms.max(span.from_ms)..loss.to_ms.min(span.to_ms);
+                let period = loss.from_ms.max(chunk.from_ms)..loss.to_ms.min(chunk.to_ms);
                 self.insert_part(&open, period);
             }
         }
@@ -85,6 +85,7 @@ impl GapSet {
 mod tests {
     use super::*;
     use crate::record::Loss;
+    use crate::span::ChunkSpan;
     use proptest::prelude::*;
 
     fn period() -> impl Strategy<Value = Range<i64>> {
@@ -112,11 +113,15 @@ mod tests {
                     samples: 0,
                     tag: None,
                 };
-                set.fill(&ChunkSpan {
+                let span = ChunkSpan { losses: vec![loss], ..ChunkSpan::default() };
+                set.fill(&ChunkInfo {
+                    span: &span,
                     from_ms: chunk.start,
                     to_ms: chunk.end,
-                    losses: vec![loss],
-                    ..ChunkSpan::default()
+                    node: "",
+                    cause: "",
+                    is_recorded: true,
+                    tag: "a/b",
                 });
             }
 

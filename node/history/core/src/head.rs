@@ -11,9 +11,10 @@
 //! last.
 
 use crate::StreamId;
-use crate::files::{SegmentDays, day_of};
+use crate::files::{SegmentDays, day_of, is_day_closed};
 use crate::holes::Holes;
 use crate::import::{base_segment, is_idle_import};
+use crate::import_periods::DeclaredPeriods;
 use crate::packed_rows::PackedRows;
 use crate::record::{ChunkHeader, Record, RecordBody, TagHeader};
 use crate::rows::Rows;
@@ -87,6 +88,8 @@ pub struct Chunk {
     /// The rows are boxed because tags are added almost in order, which leaves half of the map's
     /// slots empty.
     columns: BTreeMap<u32, Box<PackedRows>>,
+    /// When the tags of an imported chunk have a value.
+    declared: DeclaredPeriods,
     weight: usize,
     /// The record number after the last record that has been flushed to a file.
     flushed_until: u64,
@@ -293,6 +296,7 @@ impl Head {
                 },
                 locations: vec![],
                 columns: BTreeMap::new(),
+                declared: DeclaredPeriods::default(),
                 weight: 0,
                 flushed_until: 0,
                 appended_ms: 0,
@@ -397,7 +401,11 @@ impl Head {
             let is_followed = later.is_some_and(|((epoch, _), _)| {
                 *epoch == chunk.span.epoch || (now_ms - chunk.span.to_ms).abs() > ENDED_MS
             });
+            // A day's rollups need all of its chunks.
+            let is_of_closed_day =
+                !chunk.span.is_imported() && is_day_closed(day_of(chunk.span.to_ms), now_ms);
             is_followed
+                || is_of_closed_day
                 || is_idle_import(&chunk.span, chunk.appended_ms, now_ms)
                 || self.is_abandoned(chunk, now_ms)
         };
@@ -580,6 +588,17 @@ impl Chunk {
             }
             RecordBody::Loss(loss) => {
                 self.span.add_loss(loss);
+                0
+            }
+            RecordBody::Coverage(periods) => {
+                let time = self.span.from_ms..self.span.to_ms;
+                self.declared.add(&periods);
+                self.span.losses = self.declared.gaps(&self.table.header.tags, time);
+                0
+            }
+            RecordBody::Removal(periods) => {
+                self.span.removals.extend(periods);
+                self.span.removals.sort_unstable();
                 0
             }
         };

@@ -1,7 +1,7 @@
 //! Converts imported samples, from a file or a script, into records.
 //!
 //! ```text
-//!   a batch ─► runs within one day, without long pauses ─► chunks and records, as an owner writes them
+//!   a batch ─► pieces within one day, without long pauses ─► chunks and records, as an owner writes them
 //! ```
 //!
 //! Imports are stored as streams of a separate segment, such as "cryo+imported". They are therefore
@@ -10,14 +10,17 @@
 //! node.
 
 use crate::StreamId;
-use crate::files::{DAY_MS, day_of};
+use crate::files::day_of;
 use crate::head::Chunks;
 use crate::import_conflicts::ConflictTracker;
-use crate::record::{ChunkHeader, Record, RecordBody, SAMPLES_MAX, TagHeader, TagSample};
+use crate::import_periods::{LastSamples, Piece, split_into_pieces};
+use crate::record::{
+    ChunkHeader, Record, RecordBody, RemovedPeriod, SAMPLES_MAX, TagHeader, TagSample,
+};
 use crate::restore::Coverage;
 use crate::span::ChunkSpan;
 use labkeeper_model::{Epoch, NodeId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The suffix that is appended to the segment name. The result cannot collide with a real segment,
 /// because names cannot contain a plus sign.
@@ -87,9 +90,25 @@ pub struct ImportBatch {
     pub samples: Vec<TagSample>,
     /// How long a value holds if no other sample follows, in milliseconds.
     pub hold_ms: i64,
+    /// The same for the tags that have a time of their own, by their numbers.
+    pub tag_holds_ms: BTreeMap<u32, i64>,
     /// The period and the gaps of restored history. Without it, they are derived from the samples
     /// and `hold_ms`.
     pub coverage: Option<Coverage>,
+}
+
+/// Imports that are taken back together.
+#[derive(Clone, Debug)]
+pub struct RemovalBatch {
+    pub segment: String,
+    /// The id and name of the node that accepts the batch.
+    pub node: (NodeId, String),
+    /// Human-readable description of who removes the samples.
+    pub cause: String,
+    /// The periods of each day.
+    pub days: BTreeMap<i64, Vec<RemovedPeriod>>,
+    /// The highest epoch among the imports that it takes back.
+    pub newest: Epoch,
 }
 
 /// Writes one node's imports into one segment. It appends to the current stream, and opens a new
@@ -102,6 +121,7 @@ pub struct ImportWriter {
     /// No more records may be appended to the stream.
     has_ended: bool,
     open: Option<OpenChunk>,
+    last_samples: LastSamples,
     conflicts: ConflictTracker,
 }
 
@@ -119,9 +139,15 @@ struct OpenChunk {
 }
 
 impl OpenChunk {
-    /// Returns whether samples that start at `first_ms` continue this chunk without a gap.
-    fn is_contiguous(&self, first_ms: i64, hold_ms: i64) -> bool {
-        (self.from_ms..=self.to_ms.saturating_add(hold_ms)).contains(&first_ms)
+    /// Returns whether a piece is so near that it may share this chunk's header.
+    fn is_near(&self, piece: &Piece, hold_ms: i64) -> bool {
+        let near = self.from_ms.saturating_sub(hold_ms)..=self.to_ms.saturating_add(hold_ms);
+        near.contains(&piece.from_ms)
+    }
+
+    /// Returns whether the chunk can be extended to the time of a piece.
+    fn can_span(&self, piece: &Piece) -> bool {
+        self.from_ms <= piece.from_ms && day_of(piece.to_ms) == day_of(self.to_ms)
     }
 
     const fn is_full(&self, now_ms: i64) -> bool {
@@ -150,12 +176,30 @@ impl OpenChunk {
         header
     }
 
-    /// Returns whether `run` can be appended. The samples of each tag must stay in time order.
-    fn can_append(&self, run: &[TagSample], now_ms: i64) -> bool {
-        let is_same_day = run
-            .first()
-            .is_some_and(|first| day_of(first.time_ms) == day_of(self.to_ms));
-        !self.is_full(now_ms) && is_same_day && self.is_continued_by(run, now_ms)
+    /// Returns whether a piece can be appended. The samples of each tag must stay in time order.
+    fn can_append(&self, piece: &Piece, now_ms: i64) -> bool {
+        !self.is_full(now_ms)
+            && self.can_span(piece)
+            && self.is_continued_by(&piece.samples, now_ms)
+    }
+
+    /// Returns whether the chunk can take a piece without samples, although it has no room for more.
+    fn can_hold_through(&self, piece: &Piece, header: &ChunkHeader, now_ms: i64) -> bool {
+        // An older chunk may have left the memory.
+        let is_young = now_ms - self.begun_ms < CHUNK_MS_MAX;
+        let has_tags = || {
+            let known: BTreeSet<&str> = self
+                .header
+                .tags
+                .iter()
+                .map(|tag| tag.tag.as_str())
+                .collect();
+            header
+                .tags
+                .iter()
+                .all(|tag| known.contains(tag.tag.as_str()))
+        };
+        piece.samples.is_empty() && is_young && self.can_span(piece) && has_tags()
     }
 
     /// Returns whether `run` continues a recent import: the chunk is young, and each tag's samples
@@ -179,7 +223,6 @@ impl OpenChunk {
                 self.latest_ms.resize(tag + 1, i64::MIN);
             }
             self.latest_ms[tag] = sample.time_ms;
-            self.to_ms = self.to_ms.max(sample.time_ms);
         }
 
         self.samples += run.len();
@@ -189,41 +232,6 @@ impl OpenChunk {
 /// Groups sorted samples by tag.
 fn group_by_tag(sorted: &[TagSample]) -> impl Iterator<Item = &[TagSample]> {
     sorted.chunk_by(|a, b| a.tag == b.tag)
-}
-
-/// Splits sorted samples into runs that lie within one day and have no pause longer than `hold_ms`.
-/// Returns each run with its start time.
-fn split_into_runs(samples: Vec<TagSample>, hold_ms: i64) -> Vec<(i64, Vec<TagSample>)> {
-    let same_run = |a: i64, b: i64| day_of(a) == day_of(b) && b - a <= hold_ms;
-    // Find the runs of each tag first, so that few timestamps need sorting.
-    let same_tag = samples.chunk_by(|a, b| a.tag == b.tag && same_run(a.time_ms, b.time_ms));
-    let mut spans: Vec<(i64, i64)> = same_tag
-        .map(|run| (run[0].time_ms, run[run.len() - 1].time_ms))
-        .collect();
-    spans.sort_unstable();
-
-    let mut starts = vec![];
-    let mut latest_ms = None;
-    for (from_ms, to_ms) in spans {
-        if !latest_ms.is_some_and(|latest_ms| from_ms <= latest_ms || same_run(latest_ms, from_ms))
-        {
-            starts.push(from_ms);
-        }
-        latest_ms = latest_ms.max(Some(to_ms));
-    }
-
-    if let [start] = starts[..] {
-        return vec![(start, samples)];
-    }
-
-    let mut runs: Vec<(i64, Vec<TagSample>)> =
-        starts.iter().map(|start| (*start, vec![])).collect();
-    for sample in samples {
-        let run = starts.partition_point(|start| *start <= sample.time_ms) - 1;
-        runs[run].1.push(sample);
-    }
-
-    runs
 }
 
 /// Splits a run into parts that each fit into a record. It splits from the end, so that each sample
@@ -261,7 +269,8 @@ fn merge_headers(mut merged: ChunkHeader, header: &ChunkHeader) -> Option<ChunkH
         }
     }
 
-    (u32::try_from(merged.tags.len()).ok()?..)
+    let first_free = merged.tags.iter().map(|tag| tag.number + 1).max();
+    (first_free.unwrap_or(0)..)
         .zip(&mut new_tags)
         .for_each(|(number, tag)| tag.number = number);
     if !new_tags.is_empty() {
@@ -271,8 +280,8 @@ fn merge_headers(mut merged: ChunkHeader, header: &ChunkHeader) -> Option<ChunkH
     (merged.node == header.node && merged.cause.len() <= CAUSE_BYTES_MAX).then_some(merged)
 }
 
-/// Renumbers the samples' tags from `header` to `merged`.
-fn renumber(run: &mut [TagSample], header: &ChunkHeader, merged: &ChunkHeader) {
+/// Renumbers the tags of a piece from `header` to `merged`.
+fn renumber(piece: &mut Piece, header: &ChunkHeader, merged: &ChunkHeader) {
     // The only importer, or the first one, already has the right numbers.
     if merged.tags.starts_with(&header.tags) {
         return;
@@ -289,8 +298,11 @@ fn renumber(run: &mut [TagSample], header: &ChunkHeader, merged: &ChunkHeader) {
         .filter_map(|tag| Some((tag.number, *names.get(tag.tag.as_str())?)))
         .collect();
 
-    run.iter_mut()
-        .for_each(|sample| sample.tag = numbers.get(&sample.tag).copied().unwrap_or(sample.tag));
+    let samples = piece.samples.iter_mut().map(|sample| &mut sample.tag);
+    let periods = piece.periods.iter_mut().map(|period| &mut period.tag);
+    for tag in samples.chain(periods) {
+        *tag = numbers.get(tag).copied().unwrap_or(*tag);
+    }
 }
 
 impl ImportWriter {
@@ -306,6 +318,7 @@ impl ImportWriter {
             next: 0,
             has_ended: false,
             open: None,
+            last_samples: LastSamples::default(),
             conflicts: ConflictTracker::default(),
         }
     }
@@ -330,6 +343,7 @@ impl ImportWriter {
     pub fn mark_write_failed(&mut self) {
         self.has_ended = true;
         self.open = None;
+        self.last_samples = LastSamples::default();
     }
 
     /// Returns the current stream.
@@ -351,16 +365,45 @@ impl ImportWriter {
         let epoch = self.stream.epoch;
         let records = self.write(batch, arrived_ms);
 
-        // A record that only ends the previous day is not a part of the batch.
-        let ends_day =
-            |record: &Record| matches!(&record.body, RecordBody::Samples(run) if run.is_empty());
-        let first = records.iter().find(|record| !ends_day(record));
+        let has_samples = |record: &&Record| matches!(record.body, RecordBody::Samples(_));
+        let first = records.iter().find(has_samples);
         if let Some(appended) = appended
             && first.is_some_and(|first| first.stream.epoch == epoch)
         {
             self.conflicts.remember(appended, epoch, arrived_ms);
         }
 
+        records
+    }
+
+    /// Converts a removal that arrived at `arrived_ms` into a chunk for each day.
+    pub fn remove(&mut self, batch: RemovalBatch, arrived_ms: i64) -> Vec<Record> {
+        // Restored rollups have epochs of their own, and belong to no stream.
+        let is_outranked = self.stream.epoch <= batch.newest;
+        if is_outranked || (self.next > 0 && (self.has_ended || self.is_old(arrived_ms))) {
+            self.begin_next(arrival_time_ms(arrived_ms, Some(batch.newest)));
+        }
+        self.open = None;
+
+        let header = ChunkHeader {
+            node: batch.node.1,
+            cause: batch.cause,
+            ..ChunkHeader::default()
+        };
+        let mut records = vec![];
+        for periods in batch.days.into_values() {
+            let from_ms = periods.iter().map(|period| period.from_ms).min();
+            let to_ms = periods.iter().map(|period| period.to_ms - 1).max();
+            let (Some(from_ms), Some(to_ms)) = (from_ms, to_ms) else {
+                continue;
+            };
+
+            for period in &periods {
+                self.last_samples.forget(&period.tag);
+            }
+            records.push(self.record(from_ms, RecordBody::Chunk(header.clone())));
+            records.push(self.record(to_ms, RecordBody::Removal(periods)));
+        }
         records
     }
 
@@ -371,6 +414,7 @@ impl ImportWriter {
             tags,
             mut samples,
             hold_ms,
+            tag_holds_ms,
             coverage,
             ..
         } = batch;
@@ -398,75 +442,75 @@ impl ImportWriter {
             return self.write_restored(header, samples, coverage.span());
         }
 
-        for (first_ms, mut run) in split_into_runs(samples, hold_ms) {
-            let mut previous = self
+        let hold_of = |tag: u32| tag_holds_ms.get(&tag).copied().unwrap_or(hold_ms);
+        let periods = self.last_samples.periods(&header.tags, &samples, hold_of);
+
+        for mut piece in split_into_pieces(&periods, samples, hold_ms) {
+            let previous = self
                 .open
                 .take()
-                .filter(|open| open.is_contiguous(first_ms, hold_ms));
-            if let Some(open) = &mut previous {
-                records.extend(self.end_day(open, first_ms, arrived_ms));
-            }
+                .filter(|open| open.is_near(&piece, hold_ms));
+            let only_holds = !self.has_ended
+                && previous
+                    .as_ref()
+                    .is_some_and(|open| open.can_hold_through(&piece, &header, arrived_ms));
 
-            let other_header = previous.as_ref().filter(|open| open.header != header);
-            let merged = other_header
-                .and_then(|open| merge_headers(open.header_to_extend(arrived_ms), &header))
-                .unwrap_or_else(|| header.clone());
-            renumber(&mut run, &header, &merged);
+            let merged = match &previous {
+                Some(open) if only_holds => Some(open.header.clone()),
+                Some(open) if open.header != header => {
+                    merge_headers(open.header_to_extend(arrived_ms), &header)
+                }
+                _ => None,
+            };
+            let merged = merged.unwrap_or_else(|| header.clone());
+            renumber(&mut piece, &header, &merged);
 
+            let is_continued = |open: &OpenChunk| open.is_continued_by(&piece.samples, arrived_ms);
             needs_new_stream |= self.is_old(arrived_ms)
                 && self.next > 0
-                && !previous
-                    .as_ref()
-                    .is_some_and(|open| open.is_continued_by(&run, arrived_ms));
+                && !previous.as_ref().is_some_and(is_continued);
 
-            let mut open = match previous {
-                Some(open)
-                    if !self.has_ended
+            let takes_piece = |open: &OpenChunk| {
+                only_holds
+                    || (!self.has_ended
                         && open.header == merged
-                        && open.can_append(&run, arrived_ms) =>
-                {
-                    open
-                }
-                previous => {
+                        && open.can_append(&piece, arrived_ms))
+            };
+            let open = match previous.filter(takes_piece) {
+                Some(open) => open,
+                None => {
                     if std::mem::take(&mut needs_new_stream) {
                         self.begin_next(arrived_ms);
                     }
-                    let from_ms =
-                        previous.map_or(first_ms, |previous| previous.to_ms.min(first_ms));
-                    records.push(self.record(from_ms, RecordBody::Chunk(merged.clone())));
+                    records.push(self.record(piece.from_ms, RecordBody::Chunk(merged.clone())));
                     OpenChunk {
                         header: merged,
-                        from_ms,
-                        to_ms: from_ms,
+                        from_ms: piece.from_ms,
+                        to_ms: piece.from_ms,
                         latest_ms: vec![],
                         samples: 0,
                         begun_ms: arrived_ms,
                     }
                 }
             };
-
-            for part in split_for_records(run) {
-                open.track(&part);
-                records.push(self.record(open.to_ms, RecordBody::Samples(part)));
-            }
-            self.open = Some(open);
+            records.extend(self.write_piece(open, piece));
         }
 
         records
     }
 
-    /// Extends a chunk to the end of its day, if the import continues on a later day at `next_ms`.
-    /// Each hour then lies in one file, and has one rollup.
-    fn end_day(&mut self, open: &mut OpenChunk, next_ms: i64, now_ms: i64) -> Option<Record> {
-        let day_end_ms = (day_of(open.to_ms) + 1) * DAY_MS - 1;
-        // An older chunk may have left the memory.
-        let accepts_records = !self.has_ended && now_ms - open.begun_ms < CHUNK_MS_MAX;
-        if next_ms <= day_end_ms || !accepts_records {
-            return None;
+    /// Appends a piece to a chunk, which stays open.
+    fn write_piece(&mut self, mut open: OpenChunk, piece: Piece) -> Vec<Record> {
+        open.to_ms = open.to_ms.max(piece.to_ms);
+        let mut records = vec![self.record(open.to_ms, RecordBody::Coverage(piece.periods))];
+
+        for part in split_for_records(piece.samples).filter(|part| !part.is_empty()) {
+            open.track(&part);
+            records.push(self.record(open.to_ms, RecordBody::Samples(part)));
         }
 
-        open.to_ms = day_end_ms;
-        Some(self.record(day_end_ms, RecordBody::Samples(vec![])))
+        self.open = Some(open);
+        records
     }
 
     /// Writes restored history as a chunk of its own, because the gaps of a chunk apply to all of

@@ -2,7 +2,8 @@
 //! which of them fill a gap.
 
 use crate::gap::GapReason;
-use crate::query::QueryResult;
+use crate::overlay::sample_times;
+use crate::query::{QueryResult, TagPart};
 use crate::record::TagSample;
 use crate::rows::Rows;
 use std::ops::Range;
@@ -39,6 +40,18 @@ pub fn replaced_time(measured: &QueryResult, sample: &TagSample) -> Option<i64> 
     let becomes_bad = sample.value.quality_byte.is_bad() && !rows.quality_byte[row].is_bad();
     (sample.time_ms < rows.end(row) && has_value(rows, row) && (!is_same || becomes_bad))
         .then_some(rows.time_ms[row])
+}
+
+/// Counts the `earlier` samples that lie between new ones. The times of those are sorted.
+pub fn count_between(earlier: &[TagPart<'_>], new_ms: &[i64]) -> usize {
+    let is_between = |place: usize| 0 < place && place < new_ms.len();
+    let mut remaining_ms: Vec<i64> = sample_times(earlier)
+        .filter(|time_ms| new_ms.binary_search(time_ms).is_err_and(is_between))
+        .collect();
+
+    remaining_ms.sort_unstable();
+    remaining_ms.dedup();
+    remaining_ms.len()
 }
 
 /// Returns whether a period has no row, and lies in a gap or follows a bad reading. `all` includes
@@ -84,6 +97,7 @@ mod tests {
                 max: 950.0,
                 held_ms: 10.0,
                 interval_ms: 10,
+                last: None,
             },
         );
         rows.extend_numbers(&[10, 20, 30], &[950.0; 3], &[1, 6, 1]);

@@ -37,6 +37,7 @@ fn batch(samples: &[(i64, f64)]) -> ImportBatch {
             .map(|(time, value)| sample_at(*time, *value))
             .collect(),
         hold_ms: HOUR_MS,
+        tag_holds_ms: Default::default(),
         coverage: None,
     }
 }
@@ -173,12 +174,7 @@ fn alternating_scripts_share_a_chunk_without_gaps() {
     let both = vec!["chiller/flow", "chiller/outlet"];
     assert_eq!(
         tags,
-        [
-            vec!["chiller/outlet"],
-            vec!["chiller/flow"],
-            both.clone(),
-            both
-        ]
+        [vec!["chiller/outlet"], both.clone(), both.clone(), both]
     );
     let context = QueryContext {
         now_ms: NOW_MS + 900_000,
@@ -320,6 +316,7 @@ fn imported_rollup_replaces_only_the_part_of_the_hour_it_covers() {
                 max: mean + 1.0,
                 held_ms,
                 interval_ms: HOUR_MS,
+                last: None,
             },
         );
         rows
@@ -332,14 +329,20 @@ fn imported_rollup_replaces_only_the_part_of_the_hour_it_covers() {
             imported.to_ms = HOUR_MS / 2 - 1;
         }
         let part = |span, rows| {
+            let span: &ChunkSpan = span;
+            let ChunkSpan { from_ms, to_ms, .. } = *span;
             let chunks = vec![crate::query::ChunkInfo {
                 span,
+                from_ms,
+                to_ms,
                 node: "",
                 cause: "",
                 is_recorded: true,
                 tag: "",
             }];
             TagPart {
+                is_hourly: false,
+                removed: vec![],
                 chunks,
                 pieces: vec![crate::query::TagPiece {
                     unit: "K".into(),
@@ -385,14 +388,19 @@ proptest! {
     /// Compares with a naive implementation, which sorts all timestamps and splits at midnight and
     /// at long pauses.
     #[test]
-    fn runs_end_where_all_tags_pause(times in prop::collection::vec((0..4_u32, 0..3 * 1_440_i64), 1..60)) {
+    fn pieces_end_where_all_tags_pause(times in prop::collection::vec((0..4_u32, 0..3 * 1_440_i64), 1..60)) {
         let mut samples: Vec<TagSample> =
             times.iter().map(|(tag, minute)| TagSample { tag: *tag, ..sample_at(minute * MINUTE, 1.0) }).collect();
         samples.sort_by_key(|sample| (sample.tag, sample.time_ms));
         let mut sorted: Vec<i64> = samples.iter().map(|sample| sample.time_ms).collect();
         sorted.sort_unstable();
-        let expected = sorted.chunk_by(|a, b| day_of(*a) == day_of(*b) && b - a <= HOUR_MS).map(|run| (run[0], run.len()));
-        let actual: Vec<(i64, usize)> = split_into_runs(samples, HOUR_MS).into_iter().map(|(first, run)| (first, run.len())).collect();
+        let expected = sorted.chunk_by(|a, b| day_of(*a) == day_of(*b) && b - a <= HOUR_MS).map(<[i64]>::len);
+
+        let tags: Vec<TagHeader> =
+            (0..4).map(|number| TagHeader { number, tag: number.to_string(), ..batch(&[]).tags.remove(0) }).collect();
+        let periods = LastSamples::default().periods(&tags, &samples, |_| HOUR_MS);
+        let pieces = split_into_pieces(&periods, samples, HOUR_MS);
+        let actual: Vec<usize> = pieces.iter().map(|piece| piece.samples.len()).collect();
         prop_assert_eq!(actual, expected.collect::<Vec<_>>());
     }
 }

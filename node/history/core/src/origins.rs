@@ -43,7 +43,10 @@ impl Origins {
         are_rollups: bool,
     ) -> Self {
         let mut changes: BTreeMap<i64, Origin> = BTreeMap::new();
-        for (index, span) in spans.enumerate() {
+        for (index, span) in spans
+            .enumerate()
+            .filter(|(_, span)| span.removals.is_empty())
+        {
             let (from_ms, until_ms) = match span.is_imported() {
                 // A rollup's timestamp is the start of its interval.
                 _ if are_rollups => (span.from_ms, span.to_ms.max(span.from_ms + 1)),

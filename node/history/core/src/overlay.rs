@@ -6,16 +6,19 @@
 //!   imported         x x x x x x
 //! ```
 
+use crate::files::day_of;
 use crate::gap::Gap;
 use crate::gap_set::GapSet;
-use crate::query::{SampleRun, TagPart, TagPiece};
+use crate::query::{ChunkInfo, SampleRun, TagPart, TagPiece};
 use crate::rollup_overlay::{Extent, RollupsByHour, hours_outside_gaps, overlay_rows};
 use crate::rows::Rows;
-use crate::span::ChunkSpan;
-use std::collections::BTreeMap;
+use crate::stored_value::QualityByte;
+use crate::trend::HOUR_MS;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Overlays imported parts, given in import order, on the runs and gaps of `from <= time < to`.
 pub(crate) fn apply(
+    recorded: &[TagPart<'_>],
     imported: &[TagPart<'_>],
     (from_ms, to_ms): (i64, i64),
     runs: &mut Vec<SampleRun>,
@@ -27,6 +30,8 @@ pub(crate) fn apply(
     drop_bad_readings(imported, runs);
 
     let mut open_gaps = GapSet::new(std::mem::take(gaps));
+    doubt_outdated_rollups(recorded, imported, &open_gaps, runs);
+
     let mut rollups_by_run: BTreeMap<usize, RollupsByHour> = BTreeMap::new();
     // The last row of each part, by its run and the end of the part.
     let mut last_rows: BTreeMap<(usize, i64), (&Rows, usize)> = BTreeMap::new();
@@ -76,14 +81,131 @@ pub(crate) fn apply(
     }
 
     *gaps = open_gaps.into_vec();
+    if runs.len() > 1 {
+        *runs = sort_runs(std::mem::take(runs), imported);
+    }
+}
+
+/// Makes recorded rollups uncertain if they were built without a later correction or removal. That
+/// happens if their samples had expired at this node. `gaps` and `runs` have no imports.
+fn doubt_outdated_rollups(
+    recorded: &[TagPart<'_>],
+    imported: &[TagPart<'_>],
+    gaps: &GapSet,
+    runs: &mut [SampleRun],
+) {
+    if !recorded.iter().any(|part| part.is_hourly) {
+        return;
+    }
+
+    let mut expected = vec![];
+    for part in imported {
+        let resolved = chunks_with_tag(part).filter(|chunk| chunk.span.inputs.is_some());
+        let changes = resolved
+            .map(|chunk| (chunk, chunk.span.inputs))
+            .chain(part.removed.iter().copied());
+        for (chunk, inputs) in changes {
+            expected.extend(
+                overlapping_hours(&chunk, gaps)
+                    .into_iter()
+                    .map(|hour| (hour, inputs)),
+            );
+        }
+    }
+    if expected.is_empty() {
+        return;
+    }
+
+    let hourly = recorded
+        .iter()
+        .filter(|part| part.is_hourly)
+        .flat_map(chunks_with_tag);
+    let built_from: BTreeMap<i64, Option<u32>> = hourly
+        .map(|chunk| (day_of(chunk.span.to_ms), chunk.span.inputs))
+        .collect();
+    let is_outdated = |(hour, inputs): &(i64, Option<u32>)| {
+        let actual = built_from.get(&day_of(hour * HOUR_MS));
+        actual.is_some_and(|actual| actual != inputs)
+    };
+    let outdated: BTreeSet<i64> = expected
+        .into_iter()
+        .filter(is_outdated)
+        .map(|(hour, _)| hour)
+        .collect();
+
+    for SampleRun { rows, .. } in runs {
+        for &row in rows.rollups.keys() {
+            if outdated.contains(&rows.time_ms[row].div_euclid(HOUR_MS)) {
+                rows.quality_byte[row] = rows.quality_byte[row].worse(QualityByte::ESTIMATE);
+            }
+        }
+    }
+}
+
+/// Returns the hours in which a chunk covers a time that lies in none of the gaps.
+fn overlapping_hours(chunk: &ChunkInfo<'_>, gaps: &GapSet) -> Vec<i64> {
+    // A chunk includes its last millisecond, so a gap starts after it. Its start can be the end of
+    // the previous chunk, unless it has only that one sample.
+    let period = (chunk.from_ms + 1).min(chunk.to_ms)..chunk.to_ms + 1;
+    let gaps = gaps
+        .within(period.clone())
+        .map(|gap| gap.from_ms + 1..gap.to_ms);
+    hours_outside_gaps(period, gaps.chain(chunk.pauses()))
+}
+
+/// Splits runs that are interleaved, so that each ends before the next one begins. Of two samples
+/// with the same time, the one in the unit of the later import stays.
+fn sort_runs(mut runs: Vec<SampleRun>, imported: &[TagPart<'_>]) -> Vec<SampleRun> {
+    let mut order: Vec<(i64, usize, usize)> = vec![];
+    for (index, run) in runs.iter_mut().enumerate() {
+        run.rows.sort_and_dedup();
+        order.extend(
+            (0..)
+                .zip(&run.rows.time_ms)
+                .map(|(row, time_ms)| (*time_ms, index, row)),
+        );
+    }
+    order.sort_unstable();
+
+    let is_replaced = |time_ms: i64, run: &SampleRun, row: usize| {
+        let mut pieces = imported.iter().flat_map(|part| &part.pieces);
+        let latest = pieces.rfind(|piece| piece.rows.time_ms.binary_search(&time_ms).is_ok());
+        let has_other_unit =
+            latest.is_some_and(|piece| piece.unit != run.unit || piece.kind != run.kind);
+        has_other_unit && !run.rows.rollups.contains_key(&row)
+    };
+
+    let mut sorted: Vec<SampleRun> = vec![];
+    for same_time in order.chunk_by(|a, b| a.0 == b.0) {
+        for &(time_ms, index, row) in same_time {
+            let run = &runs[index];
+            if same_time.len() > 1 && is_replaced(time_ms, run, row) {
+                continue;
+            }
+
+            if sorted
+                .last()
+                .is_none_or(|last| last.unit != run.unit || last.kind != run.kind)
+            {
+                sorted.push(SampleRun {
+                    unit: run.unit.clone(),
+                    kind: run.kind.clone(),
+                    rows: Rows::default(),
+                });
+            }
+            if let Some(last) = sorted.last_mut() {
+                last.rows.extend(&run.rows, row..row + 1);
+            }
+        }
+    }
+    sorted
 }
 
 /// Returns the time from which recorded samples are needed for a query that starts at `from_ms`.
 /// Within an import, that is the time of its last sample, because [`drop_bad_readings`] depends on
 /// all readings since then.
 pub fn recorded_since_ms(imported: &[TagPart<'_>], from_ms: i64) -> i64 {
-    let covers_start = |span: &ChunkSpan| (span.from_ms..span.to_ms).contains(&from_ms);
-    if !imported.iter().flat_map(spans_with_tag).any(covers_start) {
+    if !covers(imported, from_ms) {
         return from_ms;
     }
 
@@ -91,8 +213,32 @@ pub fn recorded_since_ms(imported: &[TagPart<'_>], from_ms: i64) -> i64 {
     earlier.max().unwrap_or(from_ms)
 }
 
+/// Returns whether an import has a value at `from_ms`, but its sample is in none of these parts.
+pub fn lacks_start_value(imported: &[TagPart<'_>], from_ms: i64) -> bool {
+    let mut pieces = imported.iter().flat_map(|part| &part.pieces);
+    let has_earlier_row = pieces.any(|piece| {
+        piece
+            .rows
+            .time_ms
+            .first()
+            .is_some_and(|first| *first <= from_ms)
+    });
+    !has_earlier_row && covers(imported, from_ms)
+}
+
+fn covers(imported: &[TagPart<'_>], time_ms: i64) -> bool {
+    let mut chunks = imported.iter().flat_map(chunks_with_tag);
+    chunks.any(|chunk| {
+        (chunk.from_ms..chunk.to_ms).contains(&time_ms)
+            && !chunk
+                .span
+                .losses_of(chunk.tag)
+                .any(|loss| (loss.from_ms..loss.to_ms).contains(&time_ms))
+    })
+}
+
 /// Returns the times of the samples, without those of rollups.
-fn sample_times<'p>(parts: &'p [TagPart<'_>]) -> impl Iterator<Item = i64> + 'p {
+pub(crate) fn sample_times<'p>(parts: &'p [TagPart<'_>]) -> impl Iterator<Item = i64> + 'p {
     let pieces = parts.iter().flat_map(|part| &part.pieces);
     pieces.flat_map(|TagPiece { rows, .. }| {
         let samples = (0..rows.len()).filter(|row| !rows.rollups.contains_key(row));
@@ -115,8 +261,8 @@ fn drop_bad_readings(imported: &[TagPart<'_>], recorded: &mut [SampleRun]) {
     let mut imported_ms: Vec<i64> = sample_times(imported).collect();
     imported_ms.sort_unstable();
     let mut not_imported = GapSet::all_time();
-    for span in imported.iter().flat_map(spans_with_tag) {
-        not_imported.fill(span);
+    for chunk in imported.iter().flat_map(chunks_with_tag) {
+        not_imported.fill(&chunk);
     }
 
     let mut last_kept_ms = i64::MIN;
@@ -163,30 +309,57 @@ fn cover_gaps(part: &TagPart<'_>, gaps: &mut GapSet) -> Extent {
         ..Extent::default()
     };
 
-    for span in spans_with_tag(part) {
-        // A chunk includes its last millisecond, so a gap starts after it. Its start can be the end
-        // of the previous chunk, unless it has only that one sample.
-        let period = (span.from_ms + 1).min(span.to_ms)..span.to_ms + 1;
-        let base_gaps = gaps.within(period.clone());
-        let base_gaps = base_gaps.map(|gap| gap.from_ms + 1..gap.to_ms);
-        let losses = span.losses.iter().map(|loss| loss.from_ms..loss.to_ms);
-        let overlapping_hours = hours_outside_gaps(period, base_gaps.chain(losses));
-
-        extent.overlapping_hours.extend(overlapping_hours);
-        extent.from_ms = extent.from_ms.min(span.from_ms);
-        extent.to_ms = extent.to_ms.max(span.to_ms);
-        own_gaps.fill(span);
-        gaps.fill(span);
+    for chunk in chunks_with_tag(part) {
+        if chunk.span.inputs.is_none() {
+            extent
+                .overlapping_hours
+                .extend(overlapping_hours(&chunk, gaps));
+        }
+        extent.from_ms = extent.from_ms.min(chunk.from_ms);
+        extent.to_ms = extent.to_ms.max(chunk.to_ms);
+        own_gaps.fill(&chunk);
+        gaps.fill(&chunk);
     }
 
     extent.gaps = own_gaps.into_vec();
+    if chunks_with_tag(part).any(|chunk| chunk.span.inputs.is_none()) {
+        let is_in_gap = |time_ms: i64| {
+            gaps.within(time_ms - 1..time_ms).next().is_some()
+                || gaps.within(time_ms..time_ms + 1).next().is_some()
+        };
+        let corrected_ms =
+            single_sample_times(part, &extent.gaps).filter(|time_ms| !is_in_gap(*time_ms));
+        let hours: Vec<i64> = corrected_ms
+            .map(|time_ms| time_ms.div_euclid(HOUR_MS))
+            .collect();
+        extent.overlapping_hours.extend(hours);
+    }
     extent
 }
 
+/// Returns the times of the rows that have no neighbour, and so lie within their part's own gaps.
+fn single_sample_times<'p>(
+    part: &'p TagPart<'_>,
+    own_gaps: &'p [Gap],
+) -> impl Iterator<Item = i64> + 'p {
+    let columns = part.pieces.iter().map(|piece| &piece.rows.time_ms);
+    columns.flat_map(move |times_ms| {
+        own_gaps.iter().flat_map(move |gap| {
+            let first = times_ms.partition_point(|time_ms| *time_ms <= gap.from_ms);
+            times_ms[first..]
+                .iter()
+                .copied()
+                .take_while(move |time_ms| *time_ms < gap.to_ms)
+        })
+    })
+}
+
 /// Returns the chunks of a part that have its tag.
-fn spans_with_tag<'p>(part: &'p TagPart<'_>) -> impl Iterator<Item = &'p ChunkSpan> {
-    let with_tag = part.chunks.iter().filter(|chunk| chunk.is_recorded);
-    with_tag.map(|chunk| chunk.span)
+fn chunks_with_tag<'p>(part: &'p TagPart<'_>) -> impl Iterator<Item = ChunkInfo<'p>> {
+    part.chunks
+        .iter()
+        .copied()
+        .filter(|chunk| chunk.is_recorded)
 }
 
 /// Removes a time range from the gaps.

@@ -11,6 +11,7 @@
 
 use crate::gap::{Gap, GapDetail, GapReason, normalize_gaps};
 use crate::head::Chunk;
+use crate::hourly::continue_rollups;
 use crate::overlay;
 use crate::record::{ChunkHeader, Loss, READ_ONLY_CAUSE};
 use crate::rows::Rows;
@@ -19,8 +20,9 @@ use crate::span::ChunkSpan;
 use labkeeper_model::Epoch;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
-pub use overlay::recorded_since_ms;
+pub use overlay::{lacks_start_value, recorded_since_ms};
 
 /// How old the newest record may be before the time since then is a gap. An owner writes a record
 /// at least every ten seconds, even without new samples, and replication takes a second or two.
@@ -74,12 +76,20 @@ pub struct TagPart<'c> {
     pub chunks: Vec<ChunkInfo<'c>>,
     /// The tag's samples, sorted by time.
     pub pieces: Vec<TagPiece<'c>>,
+    /// Whether the source is a file of hourly rollups.
+    pub is_hourly: bool,
+    /// What was removed of chunks that had been built into rollups, each with the checksum of the
+    /// removal's own rollups.
+    pub removed: Vec<(ChunkInfo<'c>, Option<u32>)>,
 }
 
 /// The metadata of a chunk that a query for one tag needs.
 #[derive(Clone, Copy, Debug)]
 pub struct ChunkInfo<'c> {
     pub span: &'c ChunkSpan,
+    /// The part of the chunk's time that counts. Only a removal makes it shorter.
+    pub from_ms: i64,
+    pub to_ms: i64,
     /// The node that recorded the chunk.
     pub node: &'c str,
     /// Why that node became the owner of the segment.
@@ -88,6 +98,15 @@ pub struct ChunkInfo<'c> {
     pub is_recorded: bool,
     /// The tag, as "device/tag". It may be empty if the tag was not recorded.
     pub tag: &'c str,
+}
+
+impl ChunkInfo<'_> {
+    /// Returns the periods in which the tag has no value. One at the end includes the chunk's last
+    /// millisecond.
+    pub(crate) fn pauses(&self) -> impl Iterator<Item = Range<i64>> {
+        let losses = self.span.losses_of(self.tag);
+        losses.map(|loss| loss.from_ms..loss.to_ms + i64::from(loss.to_ms == self.span.to_ms))
+    }
 }
 
 /// Samples from one source that have the same unit and type.
@@ -110,6 +129,8 @@ impl<'c> TagPart<'c> {
 
         let info = ChunkInfo {
             span: &chunk.span,
+            from_ms: chunk.span.from_ms,
+            to_ms: chunk.span.to_ms,
             node,
             cause,
             is_recorded: recorded.is_some(),
@@ -124,6 +145,7 @@ impl<'c> TagPart<'c> {
         Self {
             chunks: vec![info],
             pieces: piece.into_iter().collect(),
+            ..Self::default()
         }
     }
 }
@@ -215,11 +237,7 @@ fn assemble(
         );
 
         if chunk.is_recorded {
-            let losses = chunk
-                .span
-                .losses
-                .iter()
-                .filter(|loss| loss.tag.as_deref().is_none_or(|tag| tag == chunk.tag));
+            let losses = chunk.span.losses_of(chunk.tag);
             gaps.extend(
                 losses
                     .map(|loss| gap_from_loss(loss, chunk.cause))
@@ -284,16 +302,30 @@ fn assemble(
             .for_each(|gap| gap.to_ms = gap.to_ms.min(since_ms));
     }
 
-    overlay::apply(&imported, (from_ms, to_ms), &mut runs, &mut gaps);
+    overlay::apply(&parts, &imported, (from_ms, to_ms), &mut runs, &mut gaps);
+    let all_parts: Vec<&TagPart<'_>> = parts.iter().chain(&imported).collect();
+    continue_rollups(&all_parts, &mut runs, &gaps, to_ms);
+
+    // Only the last run that has begun by the start can have the value at that time.
+    let has_begun = |run: &SampleRun| {
+        run.rows
+            .time_ms
+            .first()
+            .is_some_and(|first| *first <= from_ms)
+    };
+    let begun = runs.iter().rposition(has_begun).unwrap_or(0);
+    let ended = runs[..begun]
+        .iter()
+        .take_while(|run| run.rows.time_range().end <= from_ms)
+        .count();
+    runs.drain(..ended);
+
     runs.iter_mut()
         .for_each(|run| trim_start(&mut run.rows, from_ms, &gaps));
     runs.retain(|run| !run.rows.is_empty());
     if is_setpoint {
         runs.iter_mut()
             .for_each(|run| remove_repetitions(&mut run.rows, &gaps));
-    }
-    if !imported.is_empty() {
-        runs.sort_by_key(|run| run.rows.time_ms.first().copied());
     }
 
     QueryResult {
@@ -450,9 +482,11 @@ fn trim_start(rows: &mut Rows, from_ms: i64, gaps: &[Gap]) {
         return;
     };
 
-    let is_known = gaps
-        .iter()
-        .all(|gap| gap.to_ms <= rows.time_ms[last].max(gap.from_ms) || gap.from_ms > from_ms);
+    // A rollup across the start can have values after a gap.
+    let is_known = rows.end(last) > from_ms
+        || gaps
+            .iter()
+            .all(|gap| gap.to_ms <= rows.time_ms[last].max(gap.from_ms) || gap.from_ms > from_ms);
     let rest = std::mem::take(rows);
     rows.extend(&rest, if is_known { last } else { first }..rest.len());
 }

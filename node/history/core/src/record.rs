@@ -45,6 +45,30 @@ pub enum RecordBody {
     Samples(Vec<TagSample>),
     /// Reports missing samples.
     Loss(Loss),
+    /// Declares when the tags of an imported chunk have a value. Any other time is a gap.
+    Coverage(Vec<TagPeriod>),
+    /// Takes back earlier imports.
+    Removal(Vec<RemovedPeriod>),
+}
+
+/// A period in which the imports of a tag are taken back.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RemovedPeriod {
+    /// "device/tag".
+    pub tag: String,
+    /// Start: UTC, milliseconds.
+    pub from_ms: i64,
+    /// End, exclusive.
+    pub to_ms: i64,
+}
+
+/// A period in which an imported tag has a value. Times are UTC, in milliseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TagPeriod {
+    /// The tag's number in the chunk.
+    pub tag: u32,
+    pub from_ms: i64,
+    pub to_ms: i64,
 }
 
 pub use labkeeper_model::legacy_text::READ_ONLY_CAUSE;
@@ -101,6 +125,11 @@ pub struct Loss {
 }
 
 impl Loss {
+    /// Returns whether "device/tag" is affected.
+    pub(crate) fn applies_to(&self, tag: &str) -> bool {
+        self.tag.as_deref().is_none_or(|affected| affected == tag)
+    }
+
     /// Returns whether this loss explains why the records after `end_ms` are missing. An overload
     /// skips no records.
     pub(crate) fn explains_records_after(&self, end_ms: i64) -> bool {
@@ -124,6 +153,14 @@ impl Record {
             RecordBody::Chunk(header) => Kind::Chunk(header.into()),
             RecordBody::Samples(samples) => Kind::Samples(encode_samples(samples, self.until_ms)),
             RecordBody::Loss(loss) => Kind::Loss(loss.clone().into()),
+            RecordBody::Coverage(periods) => Kind::Samples(v1::HistorySamplesRecord {
+                coverage: Some(encode_coverage(periods)),
+                ..Default::default()
+            }),
+            RecordBody::Removal(periods) => Kind::Samples(v1::HistorySamplesRecord {
+                removals: periods.iter().map(encode_removal).collect(),
+                ..Default::default()
+            }),
         };
         let body = v1::HistoryBody { kind: Some(kind) }.encode_to_vec();
 
@@ -213,9 +250,13 @@ fn decode(message: &[u8]) -> Result<Option<Record>, prost::DecodeError> {
 
     let decoded = match v1::HistoryBody::decode(&body[..])?.kind {
         Some(Kind::Chunk(header)) => Some(RecordBody::Chunk(header.into())),
-        Some(Kind::Samples(columns)) => {
-            decode_samples(columns, time_unix_ms).map(RecordBody::Samples)
-        }
+        Some(Kind::Samples(columns)) => match &columns.coverage {
+            Some(coverage) => Some(RecordBody::Coverage(decode_coverage(coverage))),
+            None if !columns.removals.is_empty() => Some(RecordBody::Removal(
+                columns.removals.into_iter().map(decode_removal).collect(),
+            )),
+            None => decode_samples(columns, time_unix_ms).map(RecordBody::Samples),
+        },
         Some(Kind::Loss(loss)) => Some(RecordBody::Loss(loss.into())),
         None => None,
     };
@@ -229,6 +270,42 @@ fn decode(message: &[u8]) -> Result<Option<Record>, prost::DecodeError> {
         until_ms: time_unix_ms,
         body: decoded,
     }))
+}
+
+fn encode_coverage(periods: &[TagPeriod]) -> v1::HistoryCoverageRecord {
+    let encode = |period: &TagPeriod| v1::HistoryPeriodRecord {
+        tag: period.tag,
+        from_unix_ms: period.from_ms,
+        to_unix_ms: period.to_ms,
+    };
+    v1::HistoryCoverageRecord {
+        periods: periods.iter().map(encode).collect(),
+    }
+}
+
+fn decode_coverage(coverage: &v1::HistoryCoverageRecord) -> Vec<TagPeriod> {
+    let decode = |period: &v1::HistoryPeriodRecord| TagPeriod {
+        tag: period.tag,
+        from_ms: period.from_unix_ms,
+        to_ms: period.to_unix_ms,
+    };
+    coverage.periods.iter().map(decode).collect()
+}
+
+fn encode_removal(period: &RemovedPeriod) -> v1::HistoryPeriod {
+    v1::HistoryPeriod {
+        tag: period.tag.clone(),
+        from_unix_ms: period.from_ms,
+        to_unix_ms: period.to_ms,
+    }
+}
+
+fn decode_removal(period: v1::HistoryPeriod) -> RemovedPeriod {
+    RemovedPeriod {
+        tag: period.tag,
+        from_ms: period.from_unix_ms,
+        to_ms: period.to_unix_ms,
+    }
 }
 
 /// Encodes samples as columns. The values are transposed into byte planes, because the same byte of
@@ -288,6 +365,8 @@ fn encode_samples(samples: &[TagSample], until_ms: i64) -> v1::HistorySamplesRec
             .iter()
             .filter_map(|sample| sample.value.text.clone())
             .collect(),
+        coverage: None,
+        removals: vec![],
     }
 }
 

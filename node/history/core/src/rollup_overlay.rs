@@ -6,7 +6,8 @@
 use crate::gap::Gap;
 use crate::rows::{Rollup, Rows};
 use crate::stored_value::QualityByte;
-use crate::trend::{HOUR_MS, SAMPLE_WEIGHT_MS, roll_up};
+use crate::summary::SAMPLE_WEIGHT_MS;
+use crate::trend::{HOUR_MS, roll_up};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -134,8 +135,8 @@ impl HourRows {
     }
 }
 
-/// Adds a range of `overlay` to `base`. If `base` has only a rollup for an hour, the overlay's rows
-/// of that hour are merged into it.
+/// Adds a range of `overlay` to `base`. Where it overlaps a rollup, its rows of that hour are merged
+/// into that rollup.
 pub(crate) fn overlay_rows(
     base: &mut Rows,
     base_rollups: &mut RollupsByHour,
@@ -156,7 +157,15 @@ pub(crate) fn overlay_rows(
             .find(|row| hour_of(overlay.time_ms[*row]) != hour)
             .unwrap_or(rows.end);
 
+        // A tag has one row for each time, and older rollups all start with their hour.
+        let has_same_time = |hour_rows: &HourRows| {
+            hour_rows
+                .rows
+                .iter()
+                .any(|row| base.time_ms[*row] == overlay.time_ms[from])
+        };
         if let Some(hour_rows) = base_rollups.hours.get_mut(&hour)
+            && (extent.overlapping_hours.contains(&hour) || has_same_time(hour_rows))
             && let Some(new) = Hour::from_overlay(overlay, from..until, extent)
         {
             hour_rows.add(new);
@@ -223,17 +232,22 @@ impl Hour {
 
         let mut new = Self::read(&rolled_up, 0)?;
         new.overlaps = extent.overlapping_hours.contains(&hour);
+        if to_ms < hour_start_ms + HOUR_MS - 1 {
+            new.rollup.last = None;
+        }
         Some(new)
     }
 
     /// Returns whether `old` has the same start, duration and number of samples, as after a second
     /// import of a file. `held_ms` shows the number too, because each sample adds its weight to it.
+    /// Versions before 0.6 leave out the last millisecond.
     fn has_same_samples(self, old: Self) -> bool {
         let difference_ms = (self.rollup.held_ms - old.rollup.held_ms).abs();
         // Bad samples have no weight.
         let has_same_bad_samples = self.quality_byte.is_bad() == old.quality_byte.is_bad();
         self.from_ms == old.from_ms
-            && difference_ms < SAMPLE_WEIGHT_MS / 2.0
+            && difference_ms.round() <= 1.0
+            && (difference_ms - difference_ms.round()).abs() < SAMPLE_WEIGHT_MS / 2.0
             && has_same_bad_samples
     }
 
@@ -275,6 +289,7 @@ impl Hour {
                 min: new.rollup.min.min(self.rollup.min),
                 max: new.rollup.max.max(self.rollup.max),
                 held_ms,
+                last: new.rollup.last.or(self.rollup.last),
                 ..new.rollup
             },
             overlaps,
@@ -294,6 +309,7 @@ mod tests {
             max: mean,
             held_ms: f64::from(half_hours.end - half_hours.start) * WHOLE_HOUR_MS / 2.0,
             interval_ms: HOUR_MS,
+            last: None,
         };
         let from_ms = i64::from(half_hours.start) * HOUR_MS / 2;
         let stored = StoredValue::from_columns(Some(mean), None, 1);

@@ -14,6 +14,8 @@ pub struct Rollup {
     pub held_ms: f64,
     /// Length of the interval, in milliseconds.
     pub interval_ms: i64,
+    /// The value and the quality at the end. Only a rollup that samples may follow has them.
+    pub last: Option<(f64, QualityByte)>,
 }
 
 /// The samples of one tag as columns, sorted by time.
@@ -71,19 +73,17 @@ impl Rows {
         self.extend(&original, row..original.len());
     }
 
-    /// Returns the numeric value that holds after a row. A rollup tells it only if all its samples
-    /// are equal.
-    pub fn final_value(&self, row: usize) -> Option<StoredValue> {
-        let quality_byte = self.quality_byte[row];
-        if let Some(rollup) = self.rollups.get(&row) {
-            let is_constant = rollup.min.total_cmp(&rollup.max).is_eq();
-            if !is_constant || quality_byte.is_bad() {
-                return None;
-            }
-        }
+    /// Returns the value that holds after a rollup. One of an earlier version tells it only if all
+    /// its samples are equal.
+    pub(crate) fn value_after_rollup(&self, row: usize) -> Option<StoredValue> {
+        let rollup = self.rollups.get(&row)?;
+        let is_constant =
+            rollup.min.total_cmp(&rollup.max).is_eq() && !self.quality_byte[row].is_bad();
+        let constant = is_constant.then_some((self.value[row], self.quality_byte[row]));
 
+        let (number, quality_byte) = rollup.last.or(constant)?;
         Some(StoredValue {
-            number: self.value[row],
+            number,
             quality_byte,
             text: None,
         })
@@ -256,6 +256,7 @@ mod tests {
                 max: 1.0,
                 held_ms: 3.6e6,
                 interval_ms: 3_600_000,
+                last: None,
             };
             let mean = || StoredValue::new(Some(&Value::F64(1.0)), Quality::Good);
             hours

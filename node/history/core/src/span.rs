@@ -2,7 +2,7 @@
 
 use crate::block_ends::BlockEnds;
 use crate::files::day_of;
-use crate::record::Loss;
+use crate::record::{Loss, RemovedPeriod};
 use labkeeper_model::Epoch;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,6 +26,11 @@ pub struct ChunkSpan {
     /// The periods in which samples are missing.
     pub losses: Vec<Loss>,
     pub block_ends: BlockEnds,
+    /// What this chunk takes back of earlier imports, sorted by tag. Such a chunk has no samples.
+    pub removals: Vec<RemovedPeriod>,
+    /// In hourly rollups that were built from all samples of their time, a checksum of the chunks
+    /// that were read. Such rollups never count a moment twice, so they can be added.
+    pub inputs: Option<u32>,
 }
 
 impl ChunkSpan {
@@ -39,9 +44,15 @@ impl ChunkSpan {
     pub fn without_block_ends(&self) -> Self {
         Self {
             losses: self.losses.clone(),
+            removals: self.removals.clone(),
             block_ends: BlockEnds::default(),
             ..*self
         }
+    }
+
+    /// Returns the losses that affect "device/tag".
+    pub(crate) fn losses_of(&self, tag: &str) -> impl Iterator<Item = &Loss> {
+        self.losses.iter().filter(move |loss| loss.applies_to(tag))
     }
 
     /// Adds a loss, or extends a recent loss of the same tag.

@@ -1,249 +1,150 @@
-//! Computes the time-weighted mean and standard deviation of a tag from all its samples.
-//!
-//! A long period is summarized in pieces, which are then merged. The squares are taken of the
-//! distances from a piece's own mean, so a small variation of a large value keeps its digits.
+//! Folds steps into a summary, in which each value is weighted by the time for which it held. An
+//! interval of a trend, a rollup and the statistics of a period are all such summaries.
 
-use crate::files::DAY_MS;
-use crate::gap::Gap;
-use crate::query::QueryResult;
-use crate::rows::Rows;
-use crate::trend::trend;
-use labkeeper_proto::v1;
+use crate::steps::Step;
+use crate::stored_value::QualityByte;
 
-/// The statistics of consecutive samples that have the same unit.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Summary {
-    unit: String,
-    held_ms: f64,
-    mean: f64,
-    variance: f64,
-    has_rollups: bool,
+/// The weight that each sample has in addition to its duration, so that a value that lasted less
+/// than a millisecond counts too.
+pub(crate) const SAMPLE_WEIGHT_MS: f64 = 1e-3;
+
+/// The summary of consecutive steps.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Summary {
+    /// The start of the first step, and the end of the last.
+    pub(crate) from_ms: i64,
+    pub(crate) to_ms: i64,
+    /// The first usable number. The deviation is taken from the distances to it, so that a small
+    /// variation of a large value keeps its digits.
+    first: f64,
+    /// The value and the quality at the end. Most rollups do not store them.
+    pub(crate) last: Option<(f64, QualityByte)>,
+    /// How long a usable number was known.
+    pub(crate) held_ms: f64,
+    area: f64,
+    distances: f64,
+    squares: f64,
+    /// NaN without a usable number.
+    pub(crate) min: f64,
+    pub(crate) max: f64,
+    pub(crate) worst: QualityByte,
+    pub(crate) has_rollups: bool,
 }
 
-/// Summarizes the samples of `from <= time < to`. A run without a usable number is left out.
-pub fn summarize(result: QueryResult, from_ms: i64, to_ms: i64) -> Vec<Summary> {
-    let mut summaries = vec![];
-    let mut runs = result.runs.into_iter().peekable();
-    while let Some(mut run) = runs.next() {
-        let until_ms = runs
-            .peek()
-            .and_then(|next| next.rows.time_ms.first().copied())
-            .unwrap_or(to_ms);
-        let Some((held_ms, mean)) = weighted_mean(&run.rows, &result.gaps, from_ms, until_ms)
-        else {
-            continue;
+impl Summary {
+    #[expect(clippy::cast_precision_loss, reason = "a step is shorter than 2^53 ms")]
+    pub(crate) fn of(step: &Step<'_>) -> Self {
+        let Step {
+            value,
+            quality_byte,
+            ..
+        } = *step;
+
+        let (held_ms, min, max) = match step.rollup {
+            _ if !value.is_finite() => (0.0, f64::NAN, f64::NAN),
+            // A rollup has the worst quality of its samples, but the mean of the usable ones.
+            Some(rollup) => (rollup.held_ms, rollup.min, rollup.max),
+            None if !quality_byte.is_usable_number() => (0.0, f64::NAN, f64::NAN),
+            None => {
+                let held_ms = (step.to_ms - step.from_ms) as f64 + SAMPLE_WEIGHT_MS;
+                (held_ms, value, value)
+            }
         };
 
-        for value in &mut run.rows.value {
-            *value = (*value - mean).powi(2);
-        }
-        for (row, rollup) in &mut run.rows.rollups {
-            rollup.min = run.rows.value[*row];
-            rollup.max = run.rows.value[*row];
-        }
-        let variance = weighted_mean(&run.rows, &result.gaps, from_ms, until_ms)
-            .map_or(f64::NAN, |(_, variance)| variance);
-
-        let has_rollups = run
-            .rows
-            .rollups
-            .keys()
-            .any(|row| run.rows.end(*row) > from_ms);
-        append(
-            &mut summaries,
-            Summary {
-                unit: run.unit,
-                held_ms,
-                mean,
-                variance,
-                has_rollups,
-            },
-        );
-    }
-
-    summaries
-}
-
-/// Returns for how long a value was known, and the mean over that time.
-fn weighted_mean(rows: &Rows, gaps: &[Gap], from_ms: i64, to_ms: i64) -> Option<(f64, f64)> {
-    let days = trend(rows, gaps, from_ms, to_ms, DAY_MS);
-    let known = days
-        .held_ms
-        .into_iter()
-        .zip(days.mean)
-        .filter(|(held_ms, _)| *held_ms > 0.0);
-    known.reduce(|(total_ms, mean), (held_ms, next)| {
-        (
-            total_ms + held_ms,
-            mean + (next - mean) * held_ms / (total_ms + held_ms),
-        )
-    })
-}
-
-/// Appends the summary of a later period. It is merged with the last one if the unit is the same.
-pub fn append(summaries: &mut Vec<Summary>, next: Summary) {
-    let Some(last) = summaries.last_mut().filter(|last| last.unit == next.unit) else {
-        summaries.push(next);
-        return;
-    };
-
-    last.held_ms += next.held_ms;
-    let share = next.held_ms / last.held_ms;
-    let step = next.mean - last.mean;
-    last.mean += share * step;
-    last.variance += share * (next.variance - last.variance) + share * (1.0 - share) * step * step;
-    last.has_rollups |= next.has_rollups;
-}
-
-/// Returns one message for each summary. A tag without a summary gets one message that has only its
-/// name.
-pub fn messages(tag: &str, summaries: Vec<Summary>) -> Vec<v1::TagHistory> {
-    let empty = v1::TagHistory {
-        tag: tag.to_owned(),
-        ..Default::default()
-    };
-    if summaries.is_empty() {
-        return vec![empty];
-    }
-
-    let encode = |Summary {
-                      unit,
-                      held_ms,
-                      mean,
-                      variance,
-                      has_rollups,
-                  }| {
-        let summary = v1::HistorySummary {
-            mean,
-            standard_deviation: variance.sqrt(),
+        Self {
+            from_ms: step.from_ms,
+            to_ms: step.to_ms,
+            first: value,
+            last: step
+                .rollup
+                .map_or(Some((value, quality_byte)), |rollup| rollup.last),
             held_ms,
-            has_rollups,
-        };
-        v1::TagHistory {
-            unit,
-            summary: Some(summary),
-            ..empty.clone()
+            area: if held_ms > 0.0 { held_ms * value } else { 0.0 },
+            distances: 0.0,
+            squares: 0.0,
+            min,
+            max,
+            worst: quality_byte,
+            has_rollups: step.rollup.is_some(),
         }
-    };
+    }
 
-    summaries.into_iter().map(encode).collect()
+    /// Adds the summary of later steps.
+    pub(crate) fn append(&mut self, later: &Self) {
+        self.to_ms = later.to_ms;
+        self.last = later.last;
+        self.min = self.min.min(later.min);
+        self.max = self.max.max(later.max);
+        self.worst = self.worst.worse(later.worst);
+        self.has_rollups |= later.has_rollups;
+
+        if !later.has_number() {
+            return;
+        }
+        if !self.has_number() {
+            self.first = later.first;
+        }
+
+        let shift = later.first - self.first;
+        self.squares += later.squares + shift * (2.0 * later.distances + shift * later.held_ms);
+        self.distances += later.distances + shift * later.held_ms;
+        self.area += later.area;
+        self.held_ms += later.held_ms;
+    }
+
+    pub(crate) fn has_number(&self) -> bool {
+        self.held_ms > 0.0
+    }
+
+    /// Returns NaN without a usable number.
+    pub(crate) fn mean(&self) -> f64 {
+        if !self.has_number() {
+            return f64::NAN;
+        }
+
+        // Rounding must not move the mean outside the minimum and maximum.
+        let mean = self.area / self.held_ms;
+        mean.max(self.min).min(self.max)
+    }
+
+    pub(crate) fn standard_deviation(&self) -> f64 {
+        let mean_distance = self.distances / self.held_ms;
+        let variance = self.squares / self.held_ms - mean_distance * mean_distance;
+        if variance < 0.0 { 0.0 } else { variance.sqrt() }
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::gap::{GapDetail, GapReason};
-    use crate::query::SampleRun;
-    use crate::stored_value::StoredValue;
-    use crate::trend::{HOUR_MS, roll_up};
-    use labkeeper_model::{BadReason, Quality, Value};
+/// Returns a summary for each interval that has a step. The intervals are aligned to multiples of
+/// their length since 1970.
+pub(crate) fn summarize_intervals<'r>(
+    steps: impl Iterator<Item = Step<'r>>,
+    interval_ms: i64,
+) -> Vec<Summary> {
+    let mut summaries: Vec<Summary> = vec![];
+    let mut interval = 0..0;
 
-    fn run(unit: &str, samples: &[(i64, f64)]) -> SampleRun {
-        let mut rows = Rows::default();
-        samples.iter().for_each(|(time, value)| {
-            rows.push(
-                *time,
-                StoredValue::new(Some(&Value::F64(*value)), Quality::Good),
-            )
-        });
-        SampleRun {
-            unit: unit.into(),
-            kind: "f64".into(),
-            rows,
+    for mut rest in steps {
+        loop {
+            let is_new = !interval.contains(&rest.from_ms);
+            if is_new {
+                let start_ms = rest.from_ms.div_euclid(interval_ms) * interval_ms;
+                interval = start_ms..start_ms + interval_ms;
+            }
+
+            let part = Summary::of(&Step {
+                to_ms: rest.to_ms.min(interval.end),
+                ..rest
+            });
+            match summaries.last_mut().filter(|_| !is_new) {
+                Some(summary) => summary.append(&part),
+                None => summaries.push(part),
+            }
+
+            if rest.to_ms <= interval.end || rest.rollup.is_some() {
+                break;
+            }
+            rest.from_ms = interval.end;
         }
     }
-
-    fn of_runs(runs: Vec<SampleRun>, from_ms: i64, to_ms: i64) -> Vec<Summary> {
-        summarize(QueryResult { runs, gaps: vec![] }, from_ms, to_ms)
-    }
-
-    fn assert_figures(summary: &Summary, mean: f64, deviation: f64) {
-        assert!(
-            (summary.mean - mean).abs() < 1e-4
-                && (summary.variance.sqrt() - deviation).abs() < 1e-4,
-            "{summary:?}"
-        );
-    }
-
-    #[test]
-    fn values_are_weighted_by_time_and_a_large_offset_costs_no_digits() {
-        for offset in [0.0, 1e10] {
-            let summaries = of_runs(
-                vec![run("Hz", &[(-5_000, offset), (9_000, offset + 10.0)])],
-                0,
-                10_000,
-            );
-            assert_figures(&summaries[0], offset + 1.0, 3.0);
-        }
-    }
-
-    #[test]
-    fn gaps_and_bad_readings_do_not_count() {
-        let mut samples = run("K", &[(0, 1.0), (5_000, 3.0)]);
-        samples.rows.push(
-            6_000,
-            StoredValue::new(Some(&Value::F64(99.0)), Quality::Bad(BadReason::Timeout)),
-        );
-        let gaps = vec![Gap {
-            from_ms: 1_000,
-            to_ms: 5_000,
-            reason: GapReason::NoOwner,
-            detail: GapDetail::None,
-        }];
-        assert_figures(
-            &summarize(
-                QueryResult {
-                    runs: vec![samples],
-                    gaps,
-                },
-                0,
-                9_000,
-            )[0],
-            2.0,
-            1.0,
-        );
-    }
-
-    #[test]
-    fn merged_pieces_equal_the_whole() {
-        let samples = [
-            (0, 2.0),
-            (1_000, 4.0),
-            (4_000, 5.0),
-            (6_000, 7.0),
-            (7_000, 9.0),
-        ];
-        assert_figures(&of_runs(vec![run("K", &samples)], 0, 8_000)[0], 5.0, 2.0);
-        let mut merged = of_runs(vec![run("K", &samples[..2])], 0, 2_500);
-        append(
-            &mut merged,
-            of_runs(vec![run("K", &samples[1..])], 2_500, 8_000).remove(0),
-        );
-        assert_eq!(merged.len(), 1);
-        assert_figures(&merged[0], 5.0, 2.0);
-    }
-
-    #[test]
-    fn each_unit_has_its_own_summary() {
-        let summaries = of_runs(
-            vec![
-                run("K", &[(0, 1.0), (1_000, 3.0)]),
-                run("mK", &[(2_000, 500.0)]),
-            ],
-            0,
-            9_000,
-        );
-        assert_figures(&summaries[0], 2.0, 1.0);
-        assert_figures(&summaries[1], 500.0, 0.0);
-    }
-
-    #[test]
-    fn hourly_means_are_flagged() {
-        let mut hours = run("K", &[(0, 0.0), (HOUR_MS / 2, 2.0), (HOUR_MS, 5.0)]);
-        assert!(!of_runs(vec![hours.clone()], 0, 2 * HOUR_MS)[0].has_rollups);
-        hours.rows = roll_up(&hours.rows, &[], 0, 2 * HOUR_MS, HOUR_MS);
-        let summaries = of_runs(vec![hours], 0, 2 * HOUR_MS);
-        assert!(summaries[0].has_rollups);
-        assert_figures(&summaries[0], 3.0, 2.0);
-    }
+    summaries
 }

@@ -7,8 +7,9 @@
 use crate::files::DAY_MS;
 use crate::gap::Gap;
 use crate::rows::{Rollup, Rows};
+use crate::steps::steps;
 use crate::stored_value::{QualityByte, StoredValue};
-use std::ops::Range;
+use crate::summary::summarize_intervals;
 
 /// Interval lengths that are easy to read on an axis, in milliseconds. Longer intervals are whole
 /// days.
@@ -22,10 +23,6 @@ pub const HOUR_MS: i64 = 3_600_000;
 /// The interval of the rollups that are embedded in a sample file. All longer query intervals are
 /// multiples of it.
 pub const FINE_ROLLUP_MS: i64 = 300_000;
-
-/// The weight that each sample has in addition to its duration, so that a value that lasted less
-/// than a millisecond counts too.
-pub(crate) const SAMPLE_WEIGHT_MS: f64 = 1e-3;
 
 /// A downsampled series as columns, with one row per interval.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -54,90 +51,22 @@ pub fn interval_ms(span_ms: i64, points_max: u32) -> i64 {
         .unwrap_or((interval_min_ms / DAY_MS + 1) * DAY_MS)
 }
 
-/// The running aggregate of one interval.
-#[derive(Clone, Copy)]
-struct Interval {
-    start_ms: i64,
-    held_ms: f64,
-    area: f64,
-    min: f64,
-    max: f64,
-    worst: QualityByte,
-}
-
 /// Downsamples the rows of `from <= time < to` into intervals of `interval_ms`.
 pub fn trend(rows: &Rows, gaps: &[Gap], from_ms: i64, to_ms: i64, interval_ms: i64) -> Trend {
     let mut trend = Trend {
         interval_ms,
         ..Trend::default()
     };
-    let mut open: Option<Interval> = None;
-    let mut gaps = gaps.iter().peekable();
-    let mut rollups = rows.rollups.iter().peekable();
 
-    for (row, (time, quality_byte)) in rows.time_ms.iter().zip(&rows.quality_byte).enumerate() {
-        if let Some((_, rollup)) = rollups.next_if(|(at, _)| **at == row) {
-            // Only a sample carries its value into the range. A rollup that ends before the range
-            // is skipped.
-            if rows.end(row) <= from_ms {
-                continue;
-            }
-            let start_ms = (*time).max(from_ms).div_euclid(interval_ms) * interval_ms;
-            if open.is_some_and(|open| open.start_ms != start_ms) {
-                trend.close(open.take());
-            }
-            open.get_or_insert(Interval::new(start_ms)).add_rollup(
-                rows.value[row],
-                *quality_byte,
-                rollup,
-            );
-            continue;
-        }
-
-        let next = rows
-            .time_ms
-            .get(row + 1)
-            .copied()
-            .unwrap_or(to_ms)
-            .min(to_ms);
-        if next <= from_ms {
-            continue;
-        }
-
-        while gaps.next_if(|gap| gap.to_ms <= *time).is_some() {}
-        // A sample inside a gap is valid, but its value does not hold beyond its own timestamp.
-        let end = gaps
-            .peek()
-            .map_or(next, |gap| next.min(gap.from_ms.max(time + 1)));
-        if end <= from_ms {
-            continue;
-        }
-
-        let mut at = (*time).max(from_ms);
-        loop {
-            let start_ms = match &open {
-                Some(open) if (open.start_ms..open.start_ms + interval_ms).contains(&at) => {
-                    open.start_ms
-                }
-                _ => {
-                    trend.close(open.take());
-                    at.div_euclid(interval_ms) * interval_ms
-                }
-            };
-            let until = end.min(start_ms + interval_ms).max(at);
-            open.get_or_insert(Interval::new(start_ms)).add(
-                rows.value[row],
-                *quality_byte,
-                until - at,
-            );
-            at = until;
-            if at >= end {
-                break;
-            }
-        }
+    for summary in summarize_intervals(steps(rows, gaps, from_ms..to_ms), interval_ms) {
+        let start_ms = summary.from_ms.div_euclid(interval_ms) * interval_ms;
+        trend.time_ms.push(start_ms);
+        trend.mean.push(summary.mean());
+        trend.min.push(summary.min);
+        trend.max.push(summary.max);
+        trend.quality_byte.push(summary.worst);
+        trend.held_ms.push(summary.held_ms);
     }
-
-    trend.close(open);
     trend
 }
 
@@ -157,99 +86,22 @@ pub fn roll_up(rows: &Rows, gaps: &[Gap], from_ms: i64, to_ms: i64, interval_ms:
         return result;
     }
 
-    let trend = trend(rows, gaps, from_ms, to_ms, interval_ms);
-    for (row, time) in trend.time_ms.iter().enumerate() {
-        let mean = Some(trend.mean[row]).filter(|mean| !mean.is_nan());
+    for summary in summarize_intervals(steps(rows, gaps, from_ms..to_ms), interval_ms) {
+        let mean = summary.has_number().then(|| summary.mean());
+        // A chunk includes its last millisecond, but the gap after it starts there.
+        let reaches_end = summary.to_ms >= to_ms - 1;
         let rollup = Rollup {
-            min: trend.min[row],
-            max: trend.max[row],
-            held_ms: trend.held_ms[row],
+            min: summary.min,
+            max: summary.max,
+            held_ms: summary.held_ms,
             interval_ms,
+            last: summary.last.filter(|_| reaches_end),
         };
-        // An interval may be split across two files, so the timestamp must not precede `from_ms`.
-        let period = (*time).max(from_ms)..time + interval_ms;
-        result.push_rollup(
-            start_after_gap(rows, gaps, period),
-            StoredValue::from_columns(mean, None, trend.quality_byte[row].quality_code()),
-            rollup,
-        );
-    }
 
+        let mean = StoredValue::from_columns(mean, None, summary.worst.quality_code());
+        result.push_rollup(summary.from_ms, mean, rollup);
+    }
     result
-}
-
-/// Returns the start of `period`, or the time of its first sample if it starts in a gap.
-fn start_after_gap(rows: &Rows, gaps: &[Gap], period: Range<i64>) -> i64 {
-    let next_gap = gaps.get(gaps.partition_point(|gap| gap.to_ms <= period.start));
-    if next_gap.is_none_or(|gap| gap.from_ms > period.start) {
-        return period.start;
-    }
-
-    let first_row = rows.time_ms.partition_point(|time| *time < period.start);
-    let first_ms = rows.time_ms.get(first_row).copied();
-    first_ms
-        .filter(|time| period.contains(time))
-        .unwrap_or(period.start)
-}
-
-impl Interval {
-    const fn new(start_ms: i64) -> Self {
-        Self {
-            start_ms,
-            held_ms: 0.0,
-            area: 0.0,
-            min: f64::INFINITY,
-            max: f64::NEG_INFINITY,
-            worst: QualityByte(1),
-        }
-    }
-
-    fn add_rollup(&mut self, mean: f64, worst: QualityByte, rollup: &Rollup) {
-        self.worst = self.worst.worse(worst);
-        if mean.is_finite() {
-            self.held_ms += rollup.held_ms;
-            self.area += rollup.held_ms * mean;
-            self.min = self.min.min(rollup.min);
-            self.max = self.max.max(rollup.max);
-        }
-    }
-
-    #[expect(
-        clippy::cast_precision_loss,
-        reason = "an interval is shorter than 2^53 ms"
-    )]
-    fn add(&mut self, value: f64, quality_byte: QualityByte, held_ms: i64) {
-        self.worst = self.worst.worse(quality_byte);
-        if !quality_byte.is_usable_number() || !value.is_finite() {
-            return;
-        }
-
-        let held = held_ms.max(0) as f64 + SAMPLE_WEIGHT_MS;
-        self.held_ms += held;
-        self.area += held * value;
-        self.min = self.min.min(value);
-        self.max = self.max.max(value);
-    }
-}
-
-impl Trend {
-    fn close(&mut self, interval: Option<Interval>) {
-        let Some(interval) = interval else { return };
-        let is_known = interval.held_ms > 0.0;
-        self.time_ms.push(interval.start_ms);
-        // Rounding must not move the mean outside the minimum and maximum.
-        self.mean.push(if is_known {
-            (interval.area / interval.held_ms).clamp(interval.min, interval.max)
-        } else {
-            f64::NAN
-        });
-        self.min
-            .push(if is_known { interval.min } else { f64::NAN });
-        self.max
-            .push(if is_known { interval.max } else { f64::NAN });
-        self.quality_byte.push(interval.worst);
-        self.held_ms.push(interval.held_ms);
-    }
 }
 
 #[cfg(test)]

@@ -43,6 +43,8 @@ pub struct Column {
     samples: Vec<(i64, Cell)>,
     /// Sorted, and without overlap.
     gaps: Vec<Range<i64>>,
+    /// The time from which all rows are samples.
+    rollups_end_ms: i64,
     /// The number of hours of which only a mean remains. Their cells are empty.
     pub hours_of_means: usize,
 }
@@ -56,11 +58,15 @@ impl Column {
             .last()?;
         let latest_gap = self.gaps[..self.gaps.partition_point(|gap| gap.start <= time_ms)].last();
 
-        // The gap after an import starts at its last sample.
-        let starts_gap =
-            *sample_ms == time_ms && latest_gap.is_some_and(|gap| gap.start == time_ms);
-        let is_interrupted = !starts_gap
-            && latest_gap.is_some_and(|gap| gap.end > time_ms || gap.start >= *sample_ms);
+        let is_interrupted = latest_gap.is_some_and(|gap| {
+            if *sample_ms < self.rollups_end_ms {
+                // The hour of a rollup can begin in a gap.
+                gap.end > time_ms || gap.start > *sample_ms
+            } else {
+                // A sample in a gap is valid only at its own time.
+                gap.end > *sample_ms && *sample_ms < time_ms
+            }
+        });
         let is_nan = matches!(cell, Cell::Number(number) if number.is_nan());
         (!is_interrupted && !is_nan).then_some(cell)
     }
@@ -192,6 +198,7 @@ impl WideTable {
                 unit: None,
                 samples: vec![],
                 gaps,
+                rollups_end_ms: i64::MIN,
                 hours_of_means: 0,
             });
         }
@@ -218,6 +225,9 @@ impl WideTable {
         for row in rows {
             let is_mean = row.min_max.is_some_and(|(min, max)| min < max);
             column.hours_of_means += usize::from(is_mean);
+            if row.min_max.is_some() {
+                column.rollups_end_ms = row.time_ms + 1;
+            }
 
             let cell = match (row.quality, row.text) {
                 _ if is_mean => Cell::Number(f64::NAN),

@@ -2,10 +2,11 @@
 
 use crate::files::day_of;
 use crate::gap::Gap;
+use crate::import_periods::{usual_hold_ms, usual_interval_ms};
 use crate::query::{QueryResult, SampleRun};
 use crate::rows::Rows;
 use crate::stored_value::QualityByte;
-use crate::trend::{interval_ms, trend};
+use crate::trend::{HOUR_MS, interval_ms, trend};
 use labkeeper_model::Quality;
 use labkeeper_proto::v1;
 use std::collections::BTreeMap;
@@ -225,6 +226,56 @@ pub fn batches(tags: &[(String, SampleRun)]) -> impl Iterator<Item = Vec<v1::Tag
     })
 }
 
+/// Returns the requests that import the samples of a file.
+pub fn import_requests(
+    tags: &[(String, SampleRun)],
+) -> impl Iterator<Item = v1::IngestHistoryRequest> {
+    let holds_ms: BTreeMap<&str, u64> = tags
+        .iter()
+        .map(|(tag, run)| {
+            (
+                tag.as_str(),
+                usual_hold_ms(&run.rows.time_ms).unsigned_abs(),
+            )
+        })
+        .collect();
+    // A node before version 0.6 knows only one time for all tags.
+    let hold_ms = holds_ms.values().copied().max().unwrap_or(0);
+
+    batches(tags).map(move |mut tags| {
+        for message in &mut tags {
+            message.hold_ms = holds_ms.get(message.tag.as_str()).copied().unwrap_or(0);
+        }
+        v1::IngestHistoryRequest {
+            tags,
+            hold_ms,
+            ..Default::default()
+        }
+    })
+}
+
+/// Returns the period that a run replaces: from its first row to the end of its last. Before
+/// `kept_from_ms`, only whole hours can be replaced, so an hour counts if it lacks no sample.
+pub fn period_of(tag: &str, run: &SampleRun, kept_from_ms: i64) -> Option<v1::HistoryPeriod> {
+    let Range { mut start, mut end } = run.rows.time_range();
+    let usual_ms = usual_interval_ms(&run.rows.time_ms);
+
+    let before_ms = start.rem_euclid(HOUR_MS);
+    if start < kept_from_ms && before_ms < usual_ms {
+        start -= before_ms;
+    }
+    let after_ms = (-end).rem_euclid(HOUR_MS);
+    if end < kept_from_ms && after_ms < usual_ms {
+        end += after_ms;
+    }
+
+    (start < end).then(|| v1::HistoryPeriod {
+        tag: tag.to_owned(),
+        from_unix_ms: start,
+        to_unix_ms: end,
+    })
+}
+
 /// One row of a message.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Row<'m> {
@@ -288,6 +339,40 @@ mod tests {
             kind: "f32".into(),
             rows,
         }
+    }
+
+    #[test]
+    fn complete_hour_is_replaced_as_a_whole_once_it_has_expired() {
+        let period = |minutes: Range<i64>, kept_from_ms| {
+            let mut run = SampleRun::default();
+            for minute in minutes {
+                run.rows
+                    .extend_numbers(&[minute * 60_000 + 5], &[1.0], &[1]);
+            }
+            let period = period_of("a/b/c", &run, kept_from_ms).expect("rows");
+            period.from_unix_ms..period.to_unix_ms
+        };
+
+        assert_eq!(period(0..60, i64::MAX), 0..HOUR_MS);
+        assert_eq!(period(1..59, i64::MAX), 60_005..3_480_006);
+        assert_eq!(period(0..60, 0), 5..3_540_006);
+    }
+
+    #[test]
+    fn each_tag_of_a_file_holds_by_its_own_interval() {
+        let every = |minutes: i64| {
+            let mut run = SampleRun::default();
+            let times_ms = [0, 1, 2].map(|row| row * minutes * 60_000);
+            run.rows.extend_numbers(&times_ms, &[1.0; 3], &[1; 3]);
+            (format!("a/b/{minutes}"), run)
+        };
+
+        let tags = [every(1), every(360)];
+        let messages = import_requests(&tags).flat_map(|request| request.tags);
+        let hours: Vec<u64> = messages
+            .map(|message| message.hold_ms / 3_600_000)
+            .collect();
+        assert_eq!(hours, [1, 60]);
     }
 
     #[test]

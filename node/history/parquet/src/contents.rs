@@ -5,14 +5,17 @@ use crate::read::HistoryFile;
 use labkeeper_history::query::{
     QueryContext, QueryResult, SampleRun, TagPart, TagPiece, build_result,
 };
+use labkeeper_history::removal::Removals;
 use labkeeper_history::restore::FileContents;
+use labkeeper_history::span::ChunkSpan;
 use labkeeper_model::Epoch;
 use std::borrow::Cow;
 use std::io;
 
 impl HistoryFile {
-    /// Returns the contents of the chunks that are marked in `selected`.
-    pub fn contents(&self, selected: &[bool]) -> io::Result<FileContents> {
+    /// Returns the contents of the chunks that are marked in `selected`, without what the chunks
+    /// `removals` take back.
+    pub fn contents(&self, selected: &[bool], removals: &[ChunkSpan]) -> io::Result<FileContents> {
         let spans = || {
             self.footer()
                 .chunks
@@ -46,15 +49,16 @@ impl HistoryFile {
 
         for name in names {
             let mut part = scanner.read_tag(name, i64::MIN, i64::MAX)?;
+            Removals::of_tag(removals, name).apply(&mut part, &self.footer().chunks);
             if self.has_imported_hours() {
                 part.pieces = overlaid_pieces(part.clone());
             }
 
-            let TagPart { chunks, pieces } = part;
+            let TagPart { chunks, pieces, .. } = part;
             let gaps = build_result(
                 vec![TagPart {
                     chunks,
-                    pieces: vec![],
+                    ..TagPart::default()
                 }],
                 from_ms,
                 to_ms,

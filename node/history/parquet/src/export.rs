@@ -198,7 +198,7 @@ mod tests {
 
         let bytes = export.finish().expect("a file");
         let file = HistoryFile::from_bytes(bytes.into()).expect("readable");
-        let contents = file.contents(&[true]).expect("readable");
+        let contents = file.contents(&[true], &[]).expect("readable");
         assert_eq!(contents.tags.len(), 2);
         for ((_, result), expected) in contents.tags.iter().zip(gaps) {
             let periods = result.gaps.iter().map(|gap| (gap.from_ms, gap.to_ms));

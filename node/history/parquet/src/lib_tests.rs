@@ -115,6 +115,35 @@ fn seconds(rows: &Rows) -> Vec<i64> {
     rows.time_ms.iter().map(|time| time / 1_000).collect()
 }
 
+/// Builds the hourly rollups of a file as if there were no other.
+fn rollups_of(file: &HistoryFile) -> std::io::Result<Vec<u8>> {
+    use labkeeper_history::query::{QueryContext, build_result};
+
+    let chunks = &file.footer().chunks;
+    let from_ms = chunks
+        .iter()
+        .map(|(_, span)| span.from_ms)
+        .min()
+        .expect("a chunk");
+    let to_ms = chunks
+        .iter()
+        .map(|(_, span)| span.to_ms)
+        .max()
+        .expect("a chunk")
+        + 1;
+    let context = QueryContext {
+        now_ms: to_ms,
+        ..QueryContext::default()
+    };
+
+    let mut scanner = file.scanner(&vec![true; chunks.len()], false);
+    build_hourly_rollups("cryo", file, None, |tag| {
+        let part = scanner.read_tag(tag, from_ms, to_ms)?;
+        let result = build_result(vec![part], from_ms, to_ms, &context);
+        Ok(result.hourly_rollups(std::slice::from_ref(&(from_ms..to_ms))))
+    })
+}
+
 #[test]
 fn chunk_round_trips_through_a_file() {
     let file = file(7, 0, 100, 40_000, "K");
@@ -157,6 +186,7 @@ fn bad_sample_is_written_without_a_value_but_a_rollup_keeps_its_mean() {
         max: 9.0,
         held_ms: 1_000.0,
         interval_ms: 3_600_000,
+        last: None,
     };
     rows.push_rollup(
         3_600_000,
@@ -305,7 +335,7 @@ fn silence_is_detected_within_chunks_but_not_between_owners() {
         .collect();
     assert_eq!(silences, [("chiller/t2".to_owned(), 0, 100_000)]);
     assert_eq!(
-        open(build_hourly_rollups("cryo", &day, |_, _| None).expect("readable"))
+        open(rollups_of(&day).expect("readable"))
             .silences()
             .expect("readable"),
         [],
@@ -396,10 +426,10 @@ fn hourly_rollups_average_known_values_and_can_be_merged() {
     let files = [file(7, 0, 0, 7_200, "K"), file(9, 0, 9_000, 1_800, "K")];
     let day = open(merge("cryo", &files).expect("readable"));
     assert!(!day.is_hourly());
-    let hourly = open(build_hourly_rollups("cryo", &day, |_, _| None).expect("readable"));
+    let hourly = open(rollups_of(&day).expect("readable"));
     let rows = all_rows(&hourly, "chiller/t0");
     // The segment had no owner from 7,200 to 9,000.
-    assert_eq!(seconds(&rows), [0, 3_600, 7_200, 10_800]);
+    assert_eq!(seconds(&rows), [1, 3_600, 7_200, 10_800]);
     let is_near = rows
         .value
         .iter()
@@ -416,15 +446,12 @@ fn hourly_rollups_average_known_values_and_can_be_merged() {
         (3_600.0, 7_199.0)
     );
     assert_eq!(hourly.footer().chunks, day.footer().chunks);
-    let later = open(
-        build_hourly_rollups("cryo", &file(9, 2, 10_800, 3_600, "K"), |_, _| None)
-            .expect("readable"),
-    );
+    let later = open(rollups_of(&file(9, 2, 10_800, 3_600, "K")).expect("readable"));
     let both = open(merge("cryo", [&hourly, &later]).expect("readable"));
     assert!(both.is_hourly());
     assert_eq!(
         seconds(&all_rows(&both, "chiller/t0")),
-        [0, 3_600, 7_200, 10_800, 14_400]
+        [1, 3_600, 7_200, 10_800, 10_801, 14_400]
     );
     let text = all_rows(&both, "chiller/t1");
     assert!(

@@ -8,6 +8,7 @@ use crate::write::{FileWriter, Layout};
 use labkeeper_history::footer::{FileFooter, FooterTable, TagRows};
 use labkeeper_history::origins::{Origin, Origins};
 use labkeeper_history::query::TagPiece;
+use labkeeper_history::removal::Removals;
 use labkeeper_history::rows::Rows;
 use labkeeper_history::span::{ChunkSpan, split_into_layers};
 use labkeeper_history::trend::HOUR_MS;
@@ -91,13 +92,19 @@ pub fn merge<'f>(
             .for_each(|rows| tags.entry(rows.tag).or_default().push((number, rows)));
     }
 
+    let all_chunks = footer.chunks.iter().map(|(_, span)| span);
+    let removal_chunks: Vec<&ChunkSpan> = all_chunks
+        .filter(|span| !span.removals.is_empty())
+        .collect();
+
     let is_hourly = files.iter().any(|file| file.is_hourly());
     let has_imported_hours = files.iter().any(|file| file.has_imported_hours());
     let mut merged = MergedFile::new(segment, is_hourly, has_imported_hours)?;
     for (tag, parts) in tags {
+        let removals = Removals::of_tag(removal_chunks.iter().copied(), tag);
         let mut open: Option<TagRun> = None;
         for (source, part) in parts {
-            let next = sources[source].read_run(&part)?;
+            let next = sources[source].read_run(&part, &removals)?;
 
             // Only a query can combine the rollups of two imports for one hour, because it needs
             // the gaps below them. They stay apart, in lines of their own.
@@ -286,8 +293,8 @@ impl<'f> MergeInput<'f> {
         })
     }
 
-    /// Reads the rows of `part` that belong to this layer and are not superseded.
-    fn read_run(&mut self, part: &TagRows<'_>) -> io::Result<TagRun> {
+    /// Reads the rows of `part` that belong to this layer and are neither superseded nor removed.
+    fn read_run(&mut self, part: &TagRows<'_>, removals: &Removals<'_>) -> io::Result<TagRun> {
         let mut run = TagRun {
             unit: part.unit.clone().into_owned(),
             kind: part.kind.to_owned(),
@@ -296,9 +303,11 @@ impl<'f> MergeInput<'f> {
             rows: Rows::default(),
             origins: vec![],
         };
-        let rows = self
+        let mut rows = self
             .cursor
             .rows(part.rows.clone(), i64::MIN, self.until_ms)?;
+        let spans: Vec<&ChunkSpan> = self.chunks.iter().map(|(_, span)| span).collect();
+        removals.remove_rows(&mut rows, &spans, &self.file.footer().chunks);
 
         for (range, origin) in self.origins.for_rows(&part.rows)?.runs(&rows.time_ms) {
             let output_index = origin.and_then(|origin| *self.output_indices.get(origin)?);

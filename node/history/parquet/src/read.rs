@@ -25,6 +25,8 @@ use std::sync::{Arc, LazyLock, OnceLock};
 const READ_BYTES: usize = 1024 * 1024;
 /// Number of columns in a file of samples.
 const COLUMNS: usize = 5;
+/// The index of the column `last` in a file of rollups. `last_quality` follows it.
+const LAST_COLUMN: usize = 8;
 
 /// An open history file.
 pub struct HistoryFile {
@@ -244,6 +246,8 @@ struct RowGroup {
     uniform_quality: Option<u8>,
     /// The `min`, `max` and `held_ms` columns. Only rollup files have them.
     rollups: Option<[ColumnCursor<DoubleType>; 3]>,
+    /// The `last` and `last_quality` columns. The files of versions before 0.6 lack them.
+    last: Option<(ColumnCursor<DoubleType>, ColumnCursor<ByteArrayType>)>,
     /// Length of the interval that a rollup covers.
     interval_ms: i64,
 }
@@ -347,13 +351,27 @@ impl RowGroup {
                 reader,
                 next_row: from,
             }),
-            _ => Err(wrong_type("min, max or held_ms")),
+            _ => Err(wrong_type("min, max, held_ms or last")),
         };
         let rollups = if group.num_columns() > COLUMNS {
             Some([rollup_column(5)?, rollup_column(6)?, rollup_column(7)?])
         } else {
             None
         };
+
+        let mut last = None;
+        if group.num_columns() > LAST_COLUMN + 1 {
+            let ColumnReader::ByteArrayColumnReader(reader) =
+                group.get_column_reader(LAST_COLUMN + 1)?
+            else {
+                return Err(wrong_type("last_quality"));
+            };
+            let quality = ColumnCursor {
+                reader,
+                next_row: from,
+            };
+            last = Some((rollup_column(LAST_COLUMN)?, quality));
+        }
 
         let time = ColumnCursor {
             reader: time,
@@ -394,6 +412,7 @@ impl RowGroup {
             },
             uniform_quality,
             rollups,
+            last,
             interval_ms,
         })
     }
@@ -431,7 +450,7 @@ impl RowGroup {
             Some([min, max, held_ms]) => Some([
                 min.read(wanted.clone())?,
                 max.read(wanted.clone())?,
-                held_ms.read(wanted)?,
+                held_ms.read(wanted.clone())?,
             ]),
             None => None,
         };
@@ -441,6 +460,20 @@ impl RowGroup {
             return Ok(());
         }
 
+        let last = match &mut self.last {
+            Some((number, quality)) => Some(
+                number
+                    .read(wanted.clone())?
+                    .rows()
+                    .zip(quality.read(wanted)?.rows()),
+            ),
+            None => None,
+        };
+        let mut last_values = last.into_iter().flatten().map(|(number, keyword)| {
+            let value = StoredValue::from_columns(number, None, quality_code(keyword?.data()));
+            Some((value.number, value.quality_byte))
+        });
+
         let mut texts = texts.into_iter().flat_map(ColumnValues::rows);
         let mut rollups = rollups.map(|rollups| rollups.map(ColumnValues::rows));
         for ((time, value), quality) in times.iter().zip(values.rows()).zip(qualities) {
@@ -449,6 +482,7 @@ impl RowGroup {
                 .flatten()
                 .map(|text| String::from_utf8_lossy(text.data()).into_owned());
             let stored = StoredValue::from_columns(value, text, quality);
+            let last = last_values.next().flatten();
             match rollups
                 .as_mut()
                 .map(|rollups| rollups.each_mut().map(|column| column.next().flatten()))
@@ -461,6 +495,7 @@ impl RowGroup {
                         max,
                         held_ms,
                         interval_ms: self.interval_ms,
+                        last,
                     },
                 ),
                 _ => into.push(*time, stored),

@@ -2,17 +2,18 @@
 //! sample file embeds.
 
 use crate::invalid_data;
-use crate::read::{Cursor, HistoryFile};
+use crate::read::HistoryFile;
 use crate::write::{FileWriter, Layout};
 use labkeeper_history::footer::{FileFooter, TagRows};
 use labkeeper_history::gap::Gap;
-use labkeeper_history::query::{ChunkInfo, QueryContext, TagPart, TagPiece, build_result};
+use labkeeper_history::query::{
+    ChunkInfo, QueryContext, SampleRun, TagPart, TagPiece, build_result,
+};
 use labkeeper_history::record::TagHeader;
 use labkeeper_history::rows::Rows;
-use labkeeper_history::stored_value::StoredValue;
-use labkeeper_history::trend::{FINE_ROLLUP_MS, HOUR_MS, roll_up};
+use labkeeper_history::trend::{FINE_ROLLUP_MS, roll_up};
 use labkeeper_model::Epoch;
-use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::io;
 
 /// Minimum number of samples per interval for rollups to be worth their space. Fewer samples are
@@ -20,52 +21,49 @@ use std::io;
 const SAMPLES_MIN: i64 = 10;
 
 /// Builds the file of hourly rollups for a file of samples. The result has the same chunks and
-/// gaps. `held_value` returns the value that a tag still has from the previous file at a given time.
+/// gaps, marked with `inputs`. `rollups_of` returns the rollups of "device/tag".
 ///
 /// # Errors
 /// Returns an I/O error, or `InvalidData` if the file is corrupt.
 pub fn build_hourly_rollups(
     segment: &str,
     file: &HistoryFile,
-    mut held_value: impl FnMut(&TagRows<'_>, i64) -> Option<StoredValue>,
+    inputs: Option<u32>,
+    mut rollups_of: impl FnMut(&str) -> io::Result<Vec<SampleRun>>,
 ) -> io::Result<Vec<u8>> {
     // Reading does not verify the files of earlier versions, and a wrong rollup would stay for years.
     file.verify()?;
 
-    let footer = file.footer();
     let mut writer = FileWriter::new(segment, Layout::Rollups).map_err(invalid_data)?;
-    let mut cursor = Cursor::new(file);
-    let mut previous_name = "";
+    let lines: Vec<TagRows<'_>> = file.footer().tags().collect();
+    // A tag has a further line after each change of its configuration.
+    for lines in lines.chunk_by(|a, b| a.tag == b.tag) {
+        let first = &lines[0];
+        let tables: BTreeSet<usize> = lines.iter().flat_map(TagRows::tables).collect();
+        let tables = Vec::from_iter(tables);
 
-    for tag in footer.tags() {
-        let rows = cursor.rows(tag.rows.clone(), i64::MIN, i64::MAX)?;
-        let tables = tag.tables().collect::<Vec<_>>();
-        let piece = TagPiece {
-            unit: Cow::Borrowed(&tag.unit),
-            kind: tag.kind.into(),
-            rows: Cow::Owned(rows),
-        };
-        let mut history = TagHistory::new(footer, tag.tag, &tables, piece);
-
-        // A file starts at the last millisecond of the previous one.
-        let start_ms = history.from_ms + 1;
-        // A tag has a further line after each change of its configuration.
-        let is_first_line = tag.tag != previous_name;
-        previous_name = tag.tag;
-        if is_first_line
-            && history.lacks_value_at(start_ms)
-            && let Some(value) = held_value(&tag, start_ms)
-        {
-            history.rows.insert(start_ms, value);
+        // Even without rows, the line tells in which chunks the tag was recorded.
+        let mut runs = rollups_of(first.tag)?;
+        if runs.is_empty() {
+            runs.push(SampleRun {
+                unit: first.unit.clone().into_owned(),
+                kind: first.kind.to_owned(),
+                rows: Rows::default(),
+            });
         }
 
-        let rollups = history.hourly_rollups();
-        writer
-            .add(tag.tag, (&tag.unit, tag.kind, 0), &tables, rollups)
-            .map_err(invalid_data)?;
+        for run in runs {
+            writer
+                .add(first.tag, (&run.unit, &run.kind, 0), &tables, run.rows)
+                .map_err(invalid_data)?;
+        }
     }
 
-    writer.finish(footer.derived()).map_err(invalid_data)
+    let mut footer = file.footer().derived();
+    for (_, span) in &mut footer.chunks {
+        span.inputs = inputs;
+    }
+    writer.finish(footer).map_err(invalid_data)
 }
 
 /// Encodes imported hourly rollups as a file. `footer` has one table and one chunk.
@@ -91,9 +89,6 @@ pub fn write_hourly_rollups(
 pub(crate) struct TagHistory {
     rows: Rows,
     gaps: Vec<Gap>,
-    /// When the file starts and ends.
-    from_ms: i64,
-    to_ms: i64,
 }
 
 impl TagHistory {
@@ -105,7 +100,6 @@ impl TagHistory {
         piece: TagPiece<'_>,
     ) -> Self {
         let spans = || footer.chunks.iter().map(|(_, span)| span);
-        let from_ms = spans().map(|span| span.from_ms).min().unwrap_or(0);
         let to_ms = spans().map(|span| span.to_ms).max().unwrap_or(0);
         let epoch = spans().next_back().map_or(Epoch(0), |span| span.epoch);
 
@@ -123,6 +117,8 @@ impl TagHistory {
             .iter()
             .map(|(table, span)| ChunkInfo {
                 span,
+                from_ms: span.from_ms,
+                to_ms: span.to_ms,
                 node: "",
                 cause: "",
                 is_recorded: tables.contains(table),
@@ -132,6 +128,7 @@ impl TagHistory {
         let part = TagPart {
             chunks,
             pieces: vec![piece],
+            ..TagPart::default()
         };
         let result = build_result(vec![part], i64::MIN, i64::MAX, &context);
         let run = result.runs.into_iter().next();
@@ -139,22 +136,7 @@ impl TagHistory {
         Self {
             rows: run.map(|run| run.rows).unwrap_or_default(),
             gaps: result.gaps,
-            from_ms,
-            to_ms,
         }
-    }
-
-    /// Returns whether a time lies before the first sample, but not in a gap.
-    fn lacks_value_at(&self, time_ms: i64) -> bool {
-        let first_ms = self.rows.time_ms.first().copied().unwrap_or(self.to_ms);
-        let contains_time = |gap: &Gap| (gap.from_ms..gap.to_ms).contains(&time_ms);
-        time_ms < first_ms && !self.gaps.iter().any(contains_time)
-    }
-
-    fn hourly_rollups(&self) -> Rows {
-        // A file with a single sample ends when it starts.
-        let to_ms = self.to_ms.max(self.from_ms + 1);
-        roll_up(&self.rows, &self.gaps, self.from_ms, to_ms, HOUR_MS)
     }
 
     /// Returns five-minute rollups up to the last sample, and then that sample. Only the next file

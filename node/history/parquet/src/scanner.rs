@@ -72,6 +72,11 @@ fn tags(reader: &HistoryFile) -> Peekable<Tags<'_>> {
 }
 
 impl<'r> TagScanner<'r> {
+    /// Returns all chunks of the file, also those that are not selected.
+    pub fn file_chunks(&self) -> &'r [(usize, ChunkSpan)] {
+        &self.reader.footer().chunks
+    }
+
     /// Returns the rows of "device/tag" for `from <= time < to`, and the row before that range.
     pub fn read_tag(&mut self, tag: &str, from_ms: i64, to_ms: i64) -> io::Result<TagPart<'r>> {
         let lines = self.find(tag);
@@ -79,7 +84,10 @@ impl<'r> TagScanner<'r> {
         if let Some(rollups) = &mut self.rollups {
             let part = rollups.read_tag(tag, from_ms, to_ms)?;
             if !lines.is_empty() && part.pieces.len() == lines.len() {
-                return Ok(part);
+                return Ok(TagPart {
+                    is_hourly: false,
+                    ..part
+                });
             }
         }
 
@@ -95,6 +103,8 @@ impl<'r> TagScanner<'r> {
             let FooterTable { node, cause } = &footer.tables[*table];
             ChunkInfo {
                 span,
+                from_ms: span.from_ms,
+                to_ms: span.to_ms,
                 node,
                 cause,
                 is_recorded: is_recorded[*table],
@@ -131,7 +141,12 @@ impl<'r> TagScanner<'r> {
             });
         }
 
-        Ok(TagPart { chunks, pieces })
+        Ok(TagPart {
+            chunks,
+            pieces,
+            is_hourly: self.reader.is_hourly(),
+            removed: vec![],
+        })
     }
 
     /// Returns the selected chunks that a period needs. A file of recorded rollups has thousands.

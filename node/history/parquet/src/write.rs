@@ -31,6 +31,10 @@ const ROLLUP_COLUMNS: &str = "
     optional double min;
     optional double max;
     optional double held_ms;";
+/// The last columns of a node's own rollups. Most rows have nulls in them.
+const LAST_VALUE_COLUMNS: &str = "
+    optional double last;
+    optional binary last_quality (STRING);";
 /// The last column of an export. Other files have the units only in their footer.
 const UNIT_COLUMN: &str = "
     required binary unit (STRING);";
@@ -114,7 +118,7 @@ impl FileWriter {
 
         let columns = match layout {
             Layout::Samples => COLUMNS.to_owned(),
-            Layout::Rollups => [COLUMNS, ROLLUP_COLUMNS].concat(),
+            Layout::Rollups => [COLUMNS, ROLLUP_COLUMNS, LAST_VALUE_COLUMNS].concat(),
             Layout::Export => [COLUMNS, ROLLUP_COLUMNS, UNIT_COLUMN].concat(),
         };
         let schema = format!("message samples {{ {columns} }}");
@@ -251,6 +255,17 @@ impl FileWriter {
             write_column::<DoubleType>(&mut group, &pages, rollup(|rollup| rollup.min))?;
             write_column::<DoubleType>(&mut group, &pages, rollup(|rollup| rollup.max))?;
             write_column::<DoubleType>(&mut group, &pages, rollup(|rollup| rollup.held_ms))?;
+        }
+
+        if self.layout == Layout::Rollups {
+            let last = |rows: &Rows, row: usize| rows.rollups.get(&row)?.last;
+            write_column::<DoubleType>(&mut group, &pages, |rows, row| {
+                let (number, quality_byte) = last(rows, row)?;
+                quality_byte.is_usable_number().then_some(number)
+            })?;
+            write_column::<ByteArrayType>(&mut group, &pages, |rows, row| {
+                last(rows, row).map(|(_, quality_byte)| quality_byte.quality().as_str().into())
+            })?;
         }
 
         if let Some(unit) = unit.filter(|_| self.layout == Layout::Export) {

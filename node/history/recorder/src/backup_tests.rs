@@ -97,7 +97,10 @@ fn copies_survive_the_loss_of_the_source_and_can_be_restored() {
         .into_iter()
         .map(|(second, _)| second)
         .collect();
-    assert_eq!(seconds, [100, 101, 102, 300, 301, 302, 400, 401, 402]);
+    assert_eq!(
+        seconds,
+        [100, 101, 102, 300, 301, 302, 400, 401, 402, 500, 501, 502]
+    );
 }
 
 #[test]

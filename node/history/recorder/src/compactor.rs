@@ -4,12 +4,14 @@
 use crate::file_store::{ALL_DAYS, FileStore};
 use crate::recorder::Recorder;
 use labkeeper_disk::Folder;
-use labkeeper_history::exchange::{ChunkEnds, StoredFile, has_new_records, merge_longest};
+use labkeeper_history::exchange::{ChunkEnds, merge_longest};
 use labkeeper_history::files::{
-    FileName, SegmentDays, Tier, day_of, files_to_delete, files_to_merge, groups_to_merge,
+    FileName, Files, SegmentDays, Tier, day_of, files_to_delete, files_to_merge, groups_to_merge,
     is_day_closed, oldest_retained_day,
 };
 use labkeeper_history::head;
+use labkeeper_history::import::{base_segment, import_segment};
+use labkeeper_history::span::ChunkSpan;
 use labkeeper_parquet::{HistoryFile, merge, write_chunk};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -44,10 +46,10 @@ pub(crate) struct Compactor {
     recorder: Arc<Recorder>,
     samples: Arc<FileStore>,
     hours: Arc<FileStore>,
-    /// The sample files whose hourly rollups are known to exist.
+    /// The sample files whose hourly rollups are known to be current.
     rolled_up: Mutex<BTreeSet<FileName>>,
-    /// The sample files whose rollups must be built again, because the previous file has changed.
-    with_new_start: Mutex<BTreeSet<FileName>>,
+    /// The sample files and the files of rollups that existed when the steps were last listed.
+    listed: Mutex<[Files; 2]>,
 }
 
 impl Compactor {
@@ -91,7 +93,7 @@ impl Compactor {
             samples,
             hours,
             rolled_up: Mutex::default(),
-            with_new_start: Mutex::default(),
+            listed: Mutex::default(),
         })
     }
 
@@ -107,7 +109,7 @@ impl Compactor {
     ) -> io::Result<()> {
         self.requeue_lost_chunks()?;
         if has_space {
-            self.flush_and_compact(now_ms)?;
+            self.flush_and_compact(now_ms, oldest_retained_day(now_ms, retention.period))?;
         }
 
         // Hourly rollups are small and are never deleted.
@@ -121,13 +123,9 @@ impl Compactor {
             files_to_delete(&self.samples.files(), now_ms, retention.period, bytes_max);
 
         // Keep the days that are still being imported. Their rollups are built when they are
-        // complete, and need the last values of the previous day.
-        let mut needed = self.recorder.head.read().days_being_imported();
-        for (segment, day) in needed.clone() {
-            let previous = self.samples.day_before(&segment, day);
-            needed.extend(previous.map(|previous| (segment, previous)));
-        }
-        expired.retain(|name| !needed.contains(&(name.segment.clone(), name.day)));
+        // complete.
+        let needed = self.recorder.head.read().days_being_imported();
+        expired.retain(|name| !needed.contains(&import_day_of(name)));
 
         // Other nodes may retain more, so prevent deleted days from being fetched again.
         let oldest = expired
@@ -185,7 +183,7 @@ impl Compactor {
     }
 
     /// Flushes, merges and builds rollups until nothing is due.
-    fn flush_and_compact(&self, now_ms: i64) -> io::Result<()> {
+    fn flush_and_compact(&self, now_ms: i64, oldest_day: i64) -> io::Result<()> {
         // The steps are listed together, because each listing visits every file.
         let mut steps = VecDeque::new();
         let mut repairs = 0;
@@ -203,7 +201,7 @@ impl Compactor {
             }
 
             // Flushing comes first, because imports wait for it.
-            if self.flush_one(now_ms)? {
+            if self.flush_one(now_ms, oldest_day)? {
                 continue;
             }
 
@@ -233,7 +231,7 @@ impl Compactor {
     }
 
     /// Flushes one finished chunk. Returns `false` if there is none.
-    fn flush_one(&self, now_ms: i64) -> io::Result<bool> {
+    fn flush_one(&self, now_ms: i64, oldest_day: i64) -> io::Result<bool> {
         let next = self
             .recorder
             .head
@@ -246,8 +244,13 @@ impl Compactor {
         };
 
         let day = day_of(chunk.span.to_ms);
-        self.samples
-            .put(&segment, day, &write_chunk(&segment, &chunk)?, &[])?;
+        // The journal can outlast a day's files. A part of its samples must not return, because the
+        // day's rollups would be built again from that part.
+        let has_expired = day < oldest_day && self.has_rollups(&segment, &chunk.span)?;
+        if !has_expired {
+            self.samples
+                .put(&segment, day, &write_chunk(&segment, &chunk)?, &[])?;
+        }
         if chunk.was_flushed() {
             // More records arrived after the first flush, so the earlier file is redundant.
             self.recorder.reconcile_day(&self.samples, &segment, day)?;
@@ -258,6 +261,16 @@ impl Compactor {
         drop(chunk);
         self.recorder.head.write().mark_flushed(&segment, &span);
         Ok(true)
+    }
+
+    fn has_rollups(&self, segment: &str, span: &ChunkSpan) -> io::Result<bool> {
+        let day = day_of(span.to_ms);
+        let stored = self
+            .recorder
+            .stored_chunks(Tier::Hours, segment, day..=day)?;
+        Ok(stored
+            .iter()
+            .any(|(_, copy)| copy.key() == span.key() && copy.next >= span.next))
     }
 
     /// Lists the merges that are due, or else the rollups. A merge replaces the files that a rollup
@@ -277,6 +290,7 @@ impl Compactor {
             return steps;
         }
 
+        self.forget_outdated([samples.clone(), hours]);
         let rolled_up = self.rolled_up.lock();
         samples
             .into_keys()
@@ -309,64 +323,64 @@ impl Compactor {
         }
     }
 
-    /// Builds the hourly rollups of a sample file, unless they exist.
+    /// Forgets which rollups are current from the day of each new file on, because that file may be
+    /// one of their inputs.
+    fn forget_outdated(&self, files: [Files; 2]) {
+        let mut listed = self.listed.lock();
+        let mut first_days: BTreeMap<&str, i64> = BTreeMap::new();
+        for (now, before) in files.iter().zip(&*listed) {
+            for name in now.keys().filter(|name| !before.contains_key(name)) {
+                let day = first_days
+                    .entry(base_segment(&name.segment))
+                    .or_insert(name.day);
+                *day = name.day.min(*day);
+            }
+        }
+
+        let [samples, _] = &files;
+        self.rolled_up.lock().retain(|name| {
+            let first_day = first_days.get(base_segment(&name.segment));
+            samples.contains_key(name) && first_day.is_none_or(|day| name.day < *day)
+        });
+        *listed = files;
+    }
+
+    /// Builds the hourly rollups of a sample file, unless they are current.
     fn roll_up(&self, name: FileName, now_ms: i64, importing: &SegmentDays) -> io::Result<()> {
         // An import may have begun since this step was listed.
         if !is_day_complete(&name, now_ms, importing) {
             return Ok(());
         }
 
-        let period = Tier::Hours.period_start(name.day);
-        let hours =
+        let chunks = self.samples.spans(&name)?.unwrap_or_default();
+        let inputs = self.recorder.day_inputs(&name)?;
+        let mut stored =
             self.recorder
-                .stored_files_of(Tier::Hours, &name.segment, period..period + 1)?;
-        let mut already_rolled_up = ChunkEnds::new();
-        for file in &hours {
-            merge_longest(&mut already_rolled_up, &file.chunks);
-        }
+                .stored_chunks(Tier::Hours, &name.segment, name.day - 1..=name.day)?;
+        stored.retain(|(_, copy)| chunks.iter().any(|span| span.key() == copy.key()));
 
-        let samples =
-            self.recorder
-                .stored_files_of(Tier::Samples, &name.segment, name.day..name.day + 1)?;
-        let Some(samples) = samples.iter().find(|samples| samples.name == name) else {
-            self.rolled_up.lock().insert(name);
-            return Ok(());
+        let is_current = |span: &ChunkSpan| {
+            let copies = stored
+                .iter()
+                .map(|(_, copy)| copy)
+                .filter(|copy| copy.key() == span.key());
+            let is_outdated = |copy: &ChunkSpan| {
+                copy.next == span.next && inputs.crc32.is_some() && copy.inputs != inputs.crc32
+            };
+            copies.clone().any(|copy| copy.next >= span.next) && !copies.clone().any(is_outdated)
         };
-
-        let has_new_samples = has_new_records(samples, &already_rolled_up);
-        let has_new_start = self.with_new_start.lock().contains(&name);
-        if (has_new_samples || has_new_start)
+        if !chunks.iter().all(is_current)
             && let Some(file) = self.samples.read(&name)?
         {
-            let rollups = match self.recorder.build_rollups(&name.segment, &file) {
+            let rollups = match self.recorder.build_rollups(&name, &file, &inputs) {
                 Ok(rollups) => rollups,
                 Err(error) => return quarantine_corrupt(&self.samples, &[(&name, file)], error),
             };
 
-            // The last values hold into the next file. A tag without samples ends as it starts.
-            let has_idle_tag = file.footer().tags().any(|tag| tag.rows.is_empty());
-            if has_new_samples || has_idle_tag {
-                for next in self.samples.files_after(&name)? {
-                    self.rolled_up.lock().remove(&next);
-                    self.with_new_start.lock().insert(next);
-                }
-            }
-
-            let shares_chunks = |hours: &&StoredFile| {
-                hours
-                    .chunks
-                    .keys()
-                    .any(|key| samples.chunks.contains_key(key))
-            };
-            let outdated: Vec<FileName> = hours
-                .iter()
-                .filter(shares_chunks)
-                .map(|hours| hours.name.clone())
-                .collect();
-            self.store_rollups(&name, rollups, &outdated)?;
+            let outdated: BTreeSet<FileName> = stored.into_iter().map(|(file, _)| file).collect();
+            self.store_rollups(&name, rollups, &Vec::from_iter(outdated))?;
         }
 
-        self.with_new_start.lock().remove(&name);
         self.rolled_up.lock().insert(name);
         Ok(())
     }
@@ -423,9 +437,14 @@ fn quarantine_corrupt(
     result
 }
 
+/// Returns the day of a file, with the name under which the imports of its segment are stored.
+fn import_day_of(name: &FileName) -> (String, i64) {
+    (import_segment(base_segment(&name.segment)), name.day)
+}
+
 /// Returns whether no more samples are expected for the day of a file.
 fn is_day_complete(name: &FileName, now_ms: i64, importing: &SegmentDays) -> bool {
-    let is_importing = importing.contains(&(name.segment.clone(), name.day));
+    let is_importing = importing.contains(&import_day_of(name));
     is_day_closed(name.day, now_ms) && !is_importing
 }
 

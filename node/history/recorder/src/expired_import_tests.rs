@@ -3,6 +3,7 @@
 use crate::fixture::{ALL, TestNode, import, import_batch, level};
 use labkeeper_disk::simulated::SimulatedDisk;
 use labkeeper_history::files::Tier;
+use labkeeper_history::gap::Gap;
 use labkeeper_history::import::ImportBatch;
 use labkeeper_history::query::QueryContext;
 use labkeeper_history::rows::Rows;
@@ -47,8 +48,8 @@ fn import_batch_expired(hours: &SimulatedDisk, day: u64, batch: ImportBatch) {
 }
 
 /// Describes each hour from `first_hour` on: its mean, minimum, maximum and quality.
-fn describe(rows: &Rows, first_hour: i64) -> Vec<String> {
-    let trend = trend(rows, &[], first_hour * HOUR_MS, 3 * HOUR_MS, HOUR_MS);
+fn describe(rows: &Rows, gaps: &[Gap], first_hour: i64) -> Vec<String> {
+    let trend = trend(rows, gaps, first_hour * HOUR_MS, 3 * HOUR_MS, HOUR_MS);
     let describe = |row: usize| {
         let quality = trend.quality_byte[row].quality().as_str();
         let (mean, min, max) = (trend.mean[row], trend.min[row], trend.max[row]);
@@ -57,22 +58,23 @@ fn describe(rows: &Rows, first_hour: i64) -> Vec<String> {
     (0..trend.time_ms.len()).map(describe).collect()
 }
 
-fn rows_of(node: &TestNode, first_hour: i64) -> Rows {
+fn history_of(node: &TestNode) -> (Rows, Vec<Gap>) {
     let context = QueryContext {
         now_ms: 10_000_000_000,
         ..QueryContext::default()
     };
     let mut result = node
         .recorder
-        .query(&level(), first_hour * HOUR_MS, 3 * HOUR_MS, &context, ALL)
+        .query(&level(), 0, 3 * HOUR_MS, &context, ALL)
         .expect("within the row limit");
 
     assert_eq!(result.runs.len(), 1);
-    result.runs.remove(0).rows
+    (result.runs.remove(0).rows, result.gaps)
 }
 
 fn hours_of(node: &TestNode) -> Vec<String> {
-    describe(&rows_of(node, 0), 0)
+    let (rows, gaps) = history_of(node);
+    describe(&rows, &gaps, 0)
 }
 
 /// Checks the hours before the rollup files are merged, after that, and in a restore of the merged
@@ -95,9 +97,9 @@ fn assert_hours(imports: &[Import], expected: &[&str]) {
     assert_eq!(names.len(), 1);
     let file = store.read(&names[0]).expect("a disk").expect("a file");
     let all_chunks = vec![true; file.footer().chunks.len()];
-    let contents = file.contents(&all_chunks).expect("readable");
+    let contents = file.contents(&all_chunks, &[]).expect("readable");
     let runs = &contents.tags[0].1.runs;
-    let restored: Vec<_> = runs.iter().map(|run| describe(&run.rows, 0)).collect();
+    let restored: Vec<_> = runs.iter().map(|run| describe(&run.rows, &[], 0)).collect();
     assert_eq!(restored, [expected], "in a restore");
 }
 
@@ -254,6 +256,6 @@ fn rollup_that_starts_within_an_hour_does_not_reach_into_the_next() {
     import_expired(&hours, 3, (40..=59, 10.0));
     import_expired(&hours, 4, (60..=121, 20.0));
 
-    let rows = rows_of(&node_with_rollups(&hours, AFTER_MERGE), 0);
-    assert_eq!(describe(&rows, 1)[0], "20.0 in 20..20 good");
+    let (rows, gaps) = history_of(&node_with_rollups(&hours, AFTER_MERGE));
+    assert_eq!(describe(&rows, &gaps, 1)[0], "20.0 in 20..20 good");
 }

@@ -153,35 +153,6 @@ impl FileStore {
         Some(name.day)
     }
 
-    /// Returns the oldest day after `day` with a file of a segment.
-    fn day_after(&self, segment: &str, day: i64) -> Option<i64> {
-        let files = self.files.read();
-        let (name, _) = files.range(names_of(segment, day + 1..i64::MAX)).next()?;
-        Some(name.day)
-    }
-
-    /// Returns the files that continue a file without a gap.
-    pub(crate) fn files_after(&self, name: &FileName) -> io::Result<Vec<FileName>> {
-        let spans = self.spans(name)?.unwrap_or_default();
-        let Some(end_ms) = spans.iter().map(|span| span.to_ms).max() else {
-            return Ok(vec![]);
-        };
-        let continues = |span: &ChunkSpan| (span.from_ms..span.to_ms).contains(&end_ms);
-
-        let last_day = self.day_after(&name.segment, name.day).unwrap_or(name.day);
-        let mut files = vec![];
-        for other in self
-            .files_of(&name.segment, name.day..last_day + 1)
-            .into_keys()
-        {
-            let spans = self.spans(&other)?.unwrap_or_default();
-            if spans.iter().any(continues) {
-                files.push(other);
-            }
-        }
-        Ok(files)
-    }
-
     /// Returns the files of a segment that cover these days. The result includes the latest earlier
     /// files, because a value from them may still be in effect.
     pub(crate) fn files_for_days(
@@ -413,8 +384,9 @@ impl FileStore {
             }
         }
 
-        // Among equal copies, the file with the most chunks wins.
-        files.sort_by_key(|(_, spans)| std::cmp::Reverse(spans.len()));
+        // Among equal copies, the file with the most chunks wins, and then the latest. After a power
+        // cut, rollups that were built again can stand beside those that they replace.
+        files.sort_by_key(|(name, spans)| std::cmp::Reverse((spans.len(), name.number)));
         let selected = select_copies(
             &files
                 .iter()

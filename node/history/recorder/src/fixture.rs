@@ -1,6 +1,7 @@
 //! Test fixture: the recorder of one node, on a simulated disk that can lose power.
 
 use crate::compactor::{Compactor, Retention};
+use crate::import::Batch;
 use crate::input::Recording;
 use crate::query::QueryOptions;
 use crate::recorder::Recorder;
@@ -231,11 +232,12 @@ pub(crate) fn import_batch(samples: impl Iterator<Item = (u64, f64)>) -> ImportB
         }],
         samples: samples.map(sample).collect(),
         hold_ms: HOUR_MS,
+        tag_holds_ms: Default::default(),
         coverage: None,
     }
 }
 
-pub(crate) fn import(node: &mut TestNode, now: u64, batch: ImportBatch) {
+pub(crate) fn import(node: &mut TestNode, now: u64, batch: impl Into<Batch>) {
     let mut reply = node.recorder.queue_import(batch, at(now).1.as_millis());
     node.round(now);
     assert!(reply.try_recv().expect("a reply"));

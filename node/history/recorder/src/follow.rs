@@ -283,7 +283,7 @@ impl FollowBatch {
                                     .push(sample.time_ms, sample.value)
                             });
                         }
-                        RecordBody::Loss(_) => {}
+                        RecordBody::Loss(_) | RecordBody::Coverage(_) | RecordBody::Removal(_) => {}
                     }
 
                     for (tag, rows) in by_tag {

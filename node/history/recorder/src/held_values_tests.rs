@@ -3,7 +3,7 @@
 use crate::file_store::FileStore;
 use crate::fixture::{TestNode, at, import, import_batch, level, offer, site, stream};
 use crate::former_names::QueriedTag;
-use crate::import_overlap::{CompareError, ImportComparison, Overlap};
+use crate::import_overlap::{CompareError, ImportComparison, Keep, Overlap};
 use crate::query::QueryOptions;
 use labkeeper_disk::simulated::SimulatedDisk;
 use labkeeper_history::files::{DAY_MS, FileName, Tier};
@@ -20,19 +20,19 @@ const HOUR: u64 = 3_600;
 
 /// The disks of one node.
 #[derive(Default)]
-struct Disks {
-    samples: SimulatedDisk,
-    hours: SimulatedDisk,
+pub(crate) struct Disks {
+    pub(crate) samples: SimulatedDisk,
+    pub(crate) hours: SimulatedDisk,
 }
 
 impl Disks {
-    fn compact(&self, node: &TestNode, now: u64, keep_days: u64) {
+    pub(crate) fn compact(&self, node: &TestNode, now: u64, keep_days: u64) {
         node.compact_with_retention(&self.samples, &self.hours, now, keep_days)
             .expect("disk space");
     }
 
     /// Starts a node that has nothing but the hourly rollups.
-    fn without_samples(&self, now: u64) -> TestNode {
+    pub(crate) fn without_samples(&self, now: u64) -> TestNode {
         let empty = SimulatedDisk::default();
         let node = TestNode::start(&empty, now).expect("disk space");
         node.compact_with_retention(&empty, &self.hours, now, 1)
@@ -102,7 +102,7 @@ fn imported_value_holds_across_midnight() {
 }
 
 #[test]
-fn expired_day_stays_until_the_next_one_is_imported() {
+fn value_holds_from_a_day_that_expires_during_its_import() {
     let disks = Disks::default();
     let mut node = TestNode::start(&disks.samples, 5 * DAY).expect("disk space");
     import(&mut node, 5 * DAY, quarters(450, 100.0));
@@ -112,10 +112,11 @@ fn expired_day_stays_until_the_next_one_is_imported() {
     };
 
     disks.compact(&node, 5 * DAY + 1, 1);
-    assert_eq!(sample_files(&node), 1);
+    assert_eq!(sample_files(&node), 0);
 
     disks.compact(&node, 5 * DAY + 700, 1);
-    assert_eq!(sample_files(&node), 0);
+    let node = disks.without_samples(40 * DAY);
+    assert_eq!(around_midnight(&node, HOUR_MS), ["30.0 up to 100 good"; 2]);
 }
 
 #[test]
@@ -203,7 +204,8 @@ fn compare(node: &TestNode, batch: ImportBatch) -> Result<Overlap, CompareError>
         tags: &[tag],
         samples: &batch.samples,
         interval_ms: 1,
-        keep_existing: true,
+        keep: Keep::Everything,
+        is_restore: false,
         context: context(),
         rows_max: usize::MAX,
     })
@@ -419,19 +421,17 @@ fn rollups_wait_until_the_previous_day_can_be_read() {
     let store = node.recorder.store(Tier::Samples).expect("a store");
     let file = store.read(&name).expect("access").expect("a file");
 
-    let result = node.recorder.build_rollups(&name.segment, &file);
+    let inputs = node.recorder.day_inputs(&name);
+    let result = inputs.and_then(|inputs| node.recorder.build_rollups(&name, &file, &inputs));
     let kind = result.err().map(|error| error.kind());
     assert_eq!(kind, Some(io::ErrorKind::PermissionDenied));
 }
 
 #[test]
-fn hour_is_bad_if_its_held_value_cannot_be_read() {
+fn value_holds_from_rollups_whose_samples_cannot_be_read() {
     let (node, _) = with_first_day_denied(DAY + 3 * HOUR);
 
-    assert_eq!(
-        around_midnight(&node, HOUR_MS),
-        ["30.0 up to 100 good", "20.0 up to 20 bad:no_value"]
-    );
+    assert_eq!(around_midnight(&node, HOUR_MS), ["30.0 up to 100 good"; 2]);
 }
 
 #[test]

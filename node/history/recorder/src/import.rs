@@ -5,12 +5,14 @@ use labkeeper_history::StreamId;
 use labkeeper_history::files::{Tier, day_of};
 use labkeeper_history::footer::{FileFooter, FooterTable};
 use labkeeper_history::head::Head;
-use labkeeper_history::import::{ImportBatch, ImportWriter, arrival_time_ms, import_segment};
+use labkeeper_history::import::{
+    ImportBatch, ImportWriter, RemovalBatch, arrival_time_ms, import_segment,
+};
 use labkeeper_history::record::Record;
 use labkeeper_history::rows::{Rollup, Rows};
 use labkeeper_history::span::ChunkSpan;
 use labkeeper_host::clock;
-use labkeeper_model::Epoch;
+use labkeeper_model::{Epoch, NodeId};
 use labkeeper_parquet::write_hourly_rollups;
 use std::collections::BTreeMap;
 use std::io;
@@ -28,9 +30,31 @@ const BACKLOG_FLUSH_THRESHOLD: usize = BACKLOG_MAX / 2;
 const WAIT_MAX: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+/// What an import stream can hold.
+pub(crate) enum Batch {
+    Samples(ImportBatch),
+    Removal(RemovalBatch),
+}
+
+impl From<ImportBatch> for Batch {
+    fn from(batch: ImportBatch) -> Self {
+        Self::Samples(batch)
+    }
+}
+
+impl Batch {
+    /// Returns the segment, and the node that accepts the batch.
+    fn origin(&self) -> (&String, NodeId) {
+        match self {
+            Self::Samples(batch) => (&batch.segment, batch.node.0),
+            Self::Removal(batch) => (&batch.segment, batch.node.0),
+        }
+    }
+}
+
 /// A queued batch with its arrival time and the channel that reports whether it was stored.
 pub(crate) struct PendingImport {
-    pub(crate) batch: ImportBatch,
+    pub(crate) batch: Batch,
     pub(crate) arrived_ms: i64,
     pub(crate) reply: oneshot::Sender<bool>,
 }
@@ -41,14 +65,8 @@ pub(crate) struct ImportWriters(BTreeMap<String, ImportWriter>);
 
 impl ImportWriters {
     /// Converts a batch that arrived at `arrived_ms` into records.
-    pub(crate) fn append(
-        &mut self,
-        batch: ImportBatch,
-        head: &Head,
-        arrived_ms: i64,
-    ) -> Vec<Record> {
-        let segment = &batch.segment;
-        let node = batch.node.0;
+    pub(crate) fn append(&mut self, batch: Batch, head: &Head, arrived_ms: i64) -> Vec<Record> {
+        let (segment, node) = batch.origin();
         // An earlier process of this node may have opened a stream at the same time, if the clock
         // was set back.
         let own_newest = || {
@@ -64,7 +82,10 @@ impl ImportWriters {
             writer.end();
         }
 
-        writer.append(batch, arrived_ms)
+        match batch {
+            Batch::Samples(batch) => writer.append(batch, arrived_ms),
+            Batch::Removal(batch) => writer.remove(batch, arrived_ms),
+        }
     }
 
     /// Returns records that resolve conflicts with imports on other nodes. See
@@ -120,6 +141,15 @@ impl Recorder {
         }
 
         // An importer waits for each response, so it cannot cause more than one sync at a time.
+        self.write_now(Batch::Samples(batch)).await
+    }
+
+    /// Takes back imports. Returns `true` once that is on disk.
+    pub async fn remove_imports(&self, batch: RemovalBatch) -> bool {
+        self.write_now(Batch::Removal(batch)).await
+    }
+
+    async fn write_now(&self, batch: Batch) -> bool {
         let reply = self.queue_import(batch, clock::now().as_millis());
         self.urgent_import.notify_one();
         reply.await.unwrap_or(false)
@@ -189,11 +219,16 @@ impl Recorder {
 
     /// Queues a batch for the next write round. The batch that arrived later wins, regardless of
     /// the order in which nodes write and replicate.
-    pub(crate) fn queue_import(&self, batch: ImportBatch, now_ms: i64) -> oneshot::Receiver<bool> {
+    pub(crate) fn queue_import(
+        &self,
+        batch: impl Into<Batch>,
+        now_ms: i64,
+    ) -> oneshot::Receiver<bool> {
+        let batch = batch.into();
         let (reply, receiver) = oneshot::channel();
         let arrived_ms = arrival_time_ms(
             now_ms,
-            import_epochs(&self.head.read(), &batch.segment).next_back(),
+            import_epochs(&self.head.read(), batch.origin().0).next_back(),
         );
         self.imports.lock().push(PendingImport {
             batch,

@@ -4,11 +4,13 @@
 use crate::former_names::QueriedTag;
 use crate::query::{QueryOptions, TooManyRows};
 use crate::recorder::Recorder;
+use crate::sources::SourceSet;
 use labkeeper_history::files::day_of;
 use labkeeper_history::import::import_segment;
-use labkeeper_history::import_overlap::{is_vacant, replaced_time};
+use labkeeper_history::import_overlap::{count_between, is_vacant, replaced_time};
 use labkeeper_history::query::{QueryContext, build_result, build_setpoint_result};
 use labkeeper_history::record::TagSample;
+use labkeeper_history::span::ChunkSpan;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
@@ -19,10 +21,22 @@ pub struct ImportComparison<'a> {
     pub samples: &'a [TagSample],
     /// The interval of imported rollups, or 1 for raw samples.
     pub interval_ms: i64,
-    pub keep_existing: bool,
+    pub keep: Keep,
+    /// Whether the samples come from history files, whose imports may share an hour.
+    pub is_restore: bool,
     pub context: QueryContext,
     /// The most rows of one tag that are held in memory.
     pub rows_max: usize,
+}
+
+/// The part of the existing history that an import must not change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Keep {
+    Nothing,
+    /// The hours of which only a rollup remains.
+    Rollups,
+    /// All but gaps and bad readings.
+    Everything,
 }
 
 /// The effect of an import on the existing history.
@@ -30,8 +44,10 @@ pub struct ImportComparison<'a> {
 pub struct Overlap {
     /// The time and the tag number of each measurement that gets another value.
     pub replaced: BTreeSet<(i64, u32)>,
-    /// The indexes of the samples that `keep_existing` leaves out.
+    /// The indexes of the samples that are left out to keep the existing history.
     pub skipped: BTreeSet<usize>,
+    /// The number of samples of earlier imports that remain between the new ones.
+    pub interleaved: u64,
 }
 
 /// Why an import cannot be compared with the history.
@@ -63,11 +79,13 @@ impl Recorder {
             days.entry(day_of(sample.time_ms)).or_default().push(index);
         }
 
+        let imports = self.imports_under(import)?;
+        let has_imports = !imports.is_empty();
         let mut periods: Vec<Vec<usize>> = days.into_values().collect();
         let mut overlap = Overlap::default();
         while let Some(mut indexes) = periods.pop() {
             indexes.sort_by_key(|index| import.samples[*index].tag);
-            match self.compare_period(import, &indexes, &mut overlap) {
+            match self.compare_period(import, &indexes, has_imports, &mut overlap) {
                 Ok(()) => continue,
                 Err(CompareError::TooManyRows) if indexes.len() > 1 => {}
                 Err(error) => return Err(error),
@@ -78,7 +96,57 @@ impl Recorder {
             periods.extend([indexes, later]);
         }
 
+        if has_imports && import.keep != Keep::Everything {
+            overlap.interleaved = self.count_interleaved(import, &imports, &overlap.skipped);
+        }
         Ok(overlap)
+    }
+
+    /// Returns the earlier imports that reach into the time of this one. Usually there are none, and
+    /// the comparison need not look for imports on each day.
+    fn imports_under(&self, import: &ImportComparison<'_>) -> io::Result<SourceSet> {
+        let times = || import.samples.iter().map(|sample| sample.time_ms);
+        let first = import.tags.first().filter(|_| !import.is_restore);
+        let (Some(from_ms), Some(last_ms), Some(first)) = (times().min(), times().max(), first)
+        else {
+            return Ok(SourceSet::default());
+        };
+
+        let storage_name = import_segment(first.series.tag.segment());
+        let overlaps = |span: &ChunkSpan| span.from_ms <= last_ms && from_ms <= span.to_ms;
+        self.find_sources(&storage_name, (from_ms, last_ms + 1), 0, &overlaps)
+            .require_all()
+    }
+
+    /// Counts the `earlier` samples that remain between the new ones, up to the row limit for each tag.
+    fn count_interleaved(
+        &self,
+        import: &ImportComparison<'_>,
+        earlier: &SourceSet,
+        skipped: &BTreeSet<usize>,
+    ) -> u64 {
+        let mut times_by_tag: BTreeMap<u32, Vec<i64>> = BTreeMap::new();
+        for (index, sample) in import.samples.iter().enumerate() {
+            if !skipped.contains(&index) {
+                times_by_tag
+                    .entry(sample.tag)
+                    .or_default()
+                    .push(sample.time_ms);
+            }
+        }
+
+        let mut scan = earlier.scan(false);
+        let mut count = 0;
+        for (number, mut times_ms) in times_by_tag {
+            times_ms.sort_unstable();
+            let name = import.tags[number as usize].series.name();
+            let (from_ms, to_ms) = (times_ms[0], times_ms[times_ms.len() - 1]);
+
+            let mut rows_left = import.rows_max;
+            let parts = scan.parts(self, &name, from_ms, to_ms, &mut rows_left);
+            count += parts.map_or(import.rows_max, |parts| count_between(&parts, &times_ms)) as u64;
+        }
+        count
     }
 
     /// Returns a tag whose history would lose the imported samples of its former name, which
@@ -116,13 +184,14 @@ impl Recorder {
         &self,
         import: &ImportComparison<'_>,
         indexes: &[usize],
+        has_imports: bool,
         overlap: &mut Overlap,
     ) -> Result<(), CompareError> {
         let ImportComparison {
             tags,
             samples,
             interval_ms,
-            keep_existing,
+            keep,
             rows_max,
             ..
         } = *import;
@@ -145,11 +214,20 @@ impl Recorder {
             self.find_sources(storage_name, (from_ms, to_ms), 0, &|_| true)
                 .require_all()
         };
-        if keep_existing {
-            find(&import_segment(segment))?;
-        }
+        let imports = if has_imports || keep == Keep::Everything {
+            find(&import_segment(segment))?
+        } else {
+            SourceSet::default()
+        };
         let sources = find(segment)?;
         let mut scan = sources.scan(false);
+
+        let has_rollups = |sources: &SourceSet| sources.has_rollups_in((from_ms, to_ms));
+        let may_skip = match keep {
+            Keep::Nothing => false,
+            Keep::Rollups => has_rollups(&sources) || has_rollups(&imports),
+            Keep::Everything => true,
+        };
 
         for same_tag in indexes.chunk_by(|a, b| samples[*a].tag == samples[*b].tag) {
             let number = samples[same_tag[0]].tag;
@@ -187,32 +265,36 @@ impl Recorder {
                 }
             }
 
-            if !keep_existing {
-                overlap.replaced.extend(same_tag.iter().filter_map(|index| {
-                    Some((replaced_time(&measured, &samples[*index])?, number))
-                }));
-                continue;
-            }
+            if may_skip {
+                // The earlier start shows whether a gap begins at the first sample, or before it.
+                let time = (from_ms - 1, to_ms);
+                let all = if import.is_restore && keep == Keep::Rollups {
+                    measured.clone()
+                } else {
+                    let own = self.query(&tag.series, time.0, time.1, &context, options)?;
+                    self.prepend_former_names(tag, own, time, &context, options)?
+                };
 
-            // The earlier start shows whether a gap begins at the first sample, or before it.
-            for all in self.query_with_former_names(
-                std::slice::from_ref(tag),
-                (from_ms - 1, to_ms),
-                &context,
-                options,
-                |_, all| all,
-            )? {
                 let is_taken = |index: &usize| {
-                    !is_vacant(
-                        &measured,
-                        &all,
-                        samples[*index].time_ms..end_of(samples[*index].time_ms),
-                    )
+                    let period = samples[*index].time_ms..end_of(samples[*index].time_ms);
+                    let is_kept = keep == Keep::Everything || all.has_rollup_in(&period);
+                    is_kept && !is_vacant(&measured, &all, period)
                 };
                 overlap
                     .skipped
                     .extend(same_tag.iter().copied().filter(is_taken));
             }
+            if keep == Keep::Everything {
+                continue;
+            }
+
+            let stored = same_tag
+                .iter()
+                .filter(|index| !overlap.skipped.contains(index));
+            let replaced_ms = stored.filter_map(|index| replaced_time(&measured, &samples[*index]));
+            overlap
+                .replaced
+                .extend(replaced_ms.map(|time_ms| (time_ms, number)));
         }
 
         Ok(())

@@ -42,6 +42,7 @@ fn batch(node: u64, seconds: std::ops::Range<u64>, value: f64) -> ImportBatch {
         tags,
         samples: seconds.map(sample).collect(),
         hold_ms: 60_000,
+        tag_holds_ms: Default::default(),
         coverage: None,
     }
 }
@@ -164,9 +165,12 @@ fn import_is_returned_from_memory_from_files_and_as_rollups() {
     );
     let rows = result.expect("within the row limit").runs.remove(0).rows;
     assert_eq!(
-        (rows.len(), rows.rollups[&0].max),
-        (1, 60.0),
-        "expected one rollup that includes the import: {rows:?}"
+        (
+            rows.rollups.len(),
+            trend(&rows, &[], 0, 3_600_000, 3_600_000).max
+        ),
+        (rows.len(), vec![60.0]),
+        "expected one hour of rollups that includes the import: {rows:?}"
     );
 }
 

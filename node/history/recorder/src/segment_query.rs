@@ -1,20 +1,22 @@
 //! Reads many series of one segment over one period, and reads each source only once.
 
-use crate::held_values::HeldTag;
 use crate::query::{QueryOptions, TooManyRows};
 use crate::recorder::Recorder;
-use crate::rollup_overlap::import_overlaps_rollups;
 use crate::sources::{SourceScan, SourceSet};
+use labkeeper_history::files::DAY_MS;
 use labkeeper_history::gap::GapDetail;
+use labkeeper_history::hourly::{has_outdated_rollups, own_periods};
 use labkeeper_history::import::import_segment;
+use labkeeper_history::import_periods::HOLD_MS_MAX;
 use labkeeper_history::query::{
-    QueryContext, QueryResult, TagPart, build_result, build_setpoint_result, recorded_since_ms,
+    QueryContext, QueryResult, SampleRun, TagPart, build_result, build_setpoint_result,
+    lacks_start_value, recorded_since_ms,
 };
-use labkeeper_history::series::Series;
-use labkeeper_history::stored_value::StoredValue;
+use labkeeper_history::series::{Series, split_setpoint_suffix};
+use labkeeper_history::span::ChunkSpan;
 use labkeeper_history::trend::{FINE_ROLLUP_MS, HOUR_MS};
-use labkeeper_model::{BadReason, Quality};
 use std::cell::OnceCell;
+use std::io;
 use std::ops::Range;
 
 /// The imported and the recorded sources of a period.
@@ -38,13 +40,13 @@ pub(crate) struct SegmentQuery<'r> {
     period: Range<i64>,
     context: &'r QueryContext,
     options: QueryOptions,
+    is_wanted: &'r dyn Fn(&ChunkSpan) -> bool,
     /// The sources that are cheapest at the query's resolution.
-    preferred: Sources,
+    preferred: OnceCell<Sources>,
     /// The samples of each [`Part`]. They are looked up only if they are needed.
     samples: [OnceCell<Sources>; 3],
-    /// The end of the hourly rollups, and the samples of their last day. Only those tell which
-    /// values hold after it.
-    last_day: Option<(i64, Sources)>,
+    /// The imports since long before the period, for a value that has held for days.
+    earlier_imports: OnceCell<SourceSet>,
 }
 
 /// Reads the series of a [`SegmentQuery`]. It is fastest if they are sorted by name.
@@ -52,23 +54,6 @@ pub(crate) struct SeriesReader<'q> {
     query: &'q SegmentQuery<'q>,
     preferred: Scans<'q>,
     samples: [Option<Scans<'q>>; 3],
-    last_day: Option<Scans<'q>>,
-}
-
-fn find_sources(
-    recorder: &Recorder,
-    segment: &str,
-    period: &Range<i64>,
-    interval_ms: i64,
-) -> Sources {
-    [import_segment(segment), segment.to_owned()].map(|storage_name| {
-        recorder.find_sources(
-            &storage_name,
-            (period.start, period.end),
-            interval_ms,
-            &|_| true,
-        )
-    })
 }
 
 fn scan(sources: &Sources, allow_rollups: bool) -> Scans<'_> {
@@ -88,36 +73,73 @@ impl<'r> SegmentQuery<'r> {
         context: &'r QueryContext,
         options: QueryOptions,
     ) -> Self {
-        let preferred = find_sources(recorder, segment, &period, options.interval_ms);
+        Self::of_chunks(recorder, segment, period, context, options, &|_| true)
+    }
 
-        let last_ms = period.end.min(context.now_ms) - 1;
-        let rollups_end_ms = preferred.iter().filter_map(SourceSet::rollups_end_ms).max();
-        let last_day = rollups_end_ms
-            .filter(|end_ms| options.interval_ms >= HOUR_MS && *end_ms < last_ms)
-            .map(|end_ms| (end_ms, recorder.find_day_until(segment, end_ms)));
-
+    /// Returns a query that ignores all but the wanted chunks.
+    pub(crate) fn of_chunks(
+        recorder: &'r Recorder,
+        segment: &'r str,
+        period: Range<i64>,
+        context: &'r QueryContext,
+        options: QueryOptions,
+        is_wanted: &'r dyn Fn(&ChunkSpan) -> bool,
+    ) -> Self {
         Self {
             recorder,
             segment,
             period,
             context,
             options,
-            preferred,
+            is_wanted,
+            preferred: OnceCell::new(),
             samples: Default::default(),
-            last_day,
+            earlier_imports: OnceCell::new(),
         }
     }
 
     pub(crate) fn reader(&self) -> SeriesReader<'_> {
         SeriesReader {
             query: self,
-            preferred: scan(&self.preferred, self.allows_rollups()),
+            preferred: scan(self.preferred(), self.allows_rollups()),
             samples: Default::default(),
-            last_day: self
-                .last_day
-                .as_ref()
-                .map(|(_, sources)| scan(sources, false)),
         }
+    }
+
+    fn find_sources(&self, period: &Range<i64>, interval_ms: i64) -> Sources {
+        let find = |storage_name: &str, from_ms: i64| {
+            let time = (from_ms, period.end);
+            self.recorder
+                .find_sources(storage_name, time, interval_ms, self.is_wanted)
+        };
+        let imported = find(&import_segment(self.segment), period.start);
+
+        // Within an import, the value at the start depends on all readings since its last sample.
+        let look_back_ms = if imported.has_chunk_at(period.start) {
+            DAY_MS
+        } else {
+            0
+        };
+        [
+            imported,
+            find(self.segment, period.start.saturating_sub(look_back_ms)),
+        ]
+    }
+
+    fn preferred(&self) -> &Sources {
+        self.preferred
+            .get_or_init(|| self.find_sources(&self.period, self.options.interval_ms))
+    }
+
+    fn earlier_imports(&self) -> &SourceSet {
+        self.earlier_imports.get_or_init(|| {
+            let time = (
+                self.period.start.saturating_sub(HOLD_MS_MAX),
+                self.period.end,
+            );
+            self.recorder
+                .find_sources(&import_segment(self.segment), time, 0, self.is_wanted)
+        })
     }
 
     const fn allows_rollups(&self) -> bool {
@@ -132,7 +154,7 @@ impl<'r> SegmentQuery<'r> {
     fn samples_of(&self, part: Part) -> &Sources {
         // Below an hour, the preferred files have both rollups and samples.
         if self.options.interval_ms < HOUR_MS {
-            return &self.preferred;
+            return self.preferred();
         }
 
         let period = match part {
@@ -140,13 +162,12 @@ impl<'r> SegmentQuery<'r> {
             Part::FirstHour => hour_around(self.period.start),
             Part::LastHour => hour_around(self.end_ms()),
         };
-        self.samples[part as usize]
-            .get_or_init(|| find_sources(self.recorder, self.segment, &period, 0))
+        self.samples[part as usize].get_or_init(|| self.find_sources(&period, 0))
     }
 
     /// Returns the parts of "device/tag", unless they exceed the row limit.
     fn parts<'q>(
-        &self,
+        &'q self,
         [imported, recorded]: &mut Scans<'q>,
         name: &str,
         period: &Range<i64>,
@@ -157,13 +178,18 @@ impl<'r> SegmentQuery<'r> {
                 .ok_or(TooManyRows)
         };
 
-        let imported = read(imported, period.start)?;
+        let mut imported = read(imported, period.start)?;
+        if lacks_start_value(&imported, period.start) {
+            imported = read(&mut self.earlier_imports().scan(false), period.start)?;
+        }
+
         let recorded = read(recorded, recorded_since_ms(&imported, period.start))?;
         Ok([imported, recorded])
     }
 
-    fn resolve(&self, series: &Series, parts: Parts<'_>, period: &Range<i64>) -> QueryResult {
-        let build = if series.is_setpoint {
+    fn resolve(&self, name: &str, parts: Parts<'_>, period: &Range<i64>) -> QueryResult {
+        let (_, is_setpoint) = split_setpoint_suffix(name);
+        let build = if is_setpoint {
             build_setpoint_result
         } else {
             build_result
@@ -180,14 +206,18 @@ impl<'q> SeriesReader<'q> {
         let query = self.query;
         let name = series.name();
         let mut parts = query.parts(&mut self.preferred, &name, &query.period)?;
-        if query.allows_rollups() && import_overlaps_rollups(&parts) {
+        let [imported, _] = &self.preferred;
+        let may_be_outdated = || {
+            has_outdated_rollups(parts.iter().flatten(), query.period.end)
+                || imported.has_recent_removal(&name)
+        };
+        if query.allows_rollups() && may_be_outdated() {
             parts = query.parts(self.samples(Part::Whole), &name, &query.period)?;
         }
 
-        let mut result = query.resolve(series, parts, &query.period);
-        self.continue_rollups(&name, &mut result);
+        let mut result = query.resolve(&name, parts, &query.period);
         if query.allows_rollups() {
-            self.replace_edges(series, &mut result)?;
+            self.replace_edges(&name, &mut result)?;
         }
 
         // Data that this node recorded and then lost will come from some other node, so the gap
@@ -207,53 +237,48 @@ impl<'q> SeriesReader<'q> {
         Ok(result)
     }
 
+    /// Returns the hourly rollups of "device/tag" for the time that belongs to its own chunks.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be read. A query shows a gap instead, but rollups would stay wrong.
+    pub(crate) fn read_hourly_rollups(
+        &mut self,
+        name: &str,
+        is_own: impl Fn(&ChunkSpan) -> bool,
+    ) -> io::Result<Vec<SampleRun>> {
+        let query = self.query;
+        let parts = query
+            .parts(&mut self.preferred, name, &query.period)
+            .map_err(|TooManyRows| io::ErrorKind::FileTooLarge)?;
+        for sources in query.preferred().iter().chain(query.earlier_imports.get()) {
+            sources.check()?;
+        }
+
+        let periods = own_periods(parts.iter().flatten(), is_own, query.period.clone());
+        Ok(query
+            .resolve(name, parts, &query.period)
+            .hourly_rollups(&periods))
+    }
+
     fn samples(&mut self, part: Part) -> &mut Scans<'q> {
         self.samples[part as usize].get_or_insert_with(|| scan(self.query.samples_of(part), false))
     }
 
-    /// Adds the value that holds from the last hourly rollup into the samples after it.
-    fn continue_rollups(&mut self, name: &str, result: &mut QueryResult) {
-        let (Some((end_ms, sources)), Some(scans)) = (&self.query.last_day, &mut self.last_day)
-        else {
-            return;
-        };
-
-        result.continue_rollups(end_ms + 1, |run| {
-            // The mean then omits that time, and must not look good.
-            if sources.iter().any(SourceSet::lacks_file) {
-                return Some(StoredValue::new(None, Quality::Bad(BadReason::NoValue)));
-            }
-
-            let tag = HeldTag {
-                name,
-                unit: &run.unit,
-                kind: &run.kind,
-            };
-            self.query
-                .recorder
-                .last_sample(scans, &tag, end_ms - 1..end_ms + 1)
-        });
-    }
-
     /// Replaces each rollup that reaches beyond the period, unless its samples have expired.
-    fn replace_edges(
-        &mut self,
-        series: &Series,
-        result: &mut QueryResult,
-    ) -> Result<(), TooManyRows> {
+    fn replace_edges(&mut self, name: &str, result: &mut QueryResult) -> Result<(), TooManyRows> {
         let from_ms = self.query.period.start;
         let to_ms = self.query.end_ms();
 
         if let Some(interval) = result.rollup_across(from_ms) {
             let period = from_ms..interval.end.min(to_ms);
-            if let Some(samples) = self.read_samples(series, Part::FirstHour, &period)? {
+            if let Some(samples) = self.read_samples(name, Part::FirstHour, &period)? {
                 result.replace_start(samples, interval.end);
             }
         }
 
         if let Some(interval) = result.rollup_across(to_ms) {
             let period = interval.start.max(from_ms)..to_ms;
-            if let Some(samples) = self.read_samples(series, Part::LastHour, &period)? {
+            if let Some(samples) = self.read_samples(name, Part::LastHour, &period)? {
                 result.replace_end(&samples, interval, to_ms);
             }
         }
@@ -263,16 +288,19 @@ impl<'q> SeriesReader<'q> {
     /// Returns the samples of a period, or `None` if some of them have expired or cannot be read.
     fn read_samples(
         &mut self,
-        series: &Series,
+        name: &str,
         part: Part,
         period: &Range<i64>,
     ) -> Result<Option<QueryResult>, TooManyRows> {
         let query = self.query;
-        let parts = query.parts(self.samples(part), &series.name(), period)?;
-        let samples = query.resolve(series, parts, period);
+        let parts = query.parts(self.samples(part), name, period)?;
+        let samples = query.resolve(name, parts, period);
 
         let is_complete = !samples.has_rollup_in(period)
-            && !query.samples_of(part).iter().any(SourceSet::lacks_file);
+            && query
+                .samples_of(part)
+                .iter()
+                .all(|sources| sources.check().is_ok());
         Ok(is_complete.then_some(samples))
     }
 }

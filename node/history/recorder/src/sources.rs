@@ -1,15 +1,19 @@
 //! Selects the chunks in memory and the files that hold a period, and reads them tag by tag.
 
+use crate::file_store::FileStore;
 use crate::recorder::{Recorder, not_open_error};
 use labkeeper_history::files::{FileName, Tier, day_of};
 use labkeeper_history::head::Chunk;
 use labkeeper_history::query::TagPart;
+use labkeeper_history::removal::Removals;
 use labkeeper_history::span::{ChunkSpan, split_into_layers};
 use labkeeper_history::trend::{FINE_ROLLUP_MS, HOUR_MS};
+use labkeeper_model::Epoch;
 use labkeeper_parquet::{HistoryFile, TagScanner};
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// A chunk in memory, or a file of chunks.
 enum ChunkSource {
@@ -38,6 +42,40 @@ fn without_distant_imports(
     chunks
 }
 
+/// Returns the chunks in memory that have rollups, but no file of samples.
+fn expired_in_memory(sources: &[ChunkSource]) -> BTreeSet<(Epoch, u64)> {
+    let in_memory = sources.iter().filter_map(|source| match source {
+        ChunkSource::Memory(chunk) => Some(&chunk.span),
+        ChunkSource::File(..) => None,
+    });
+    let mut by_day: BTreeMap<i64, BTreeSet<(Epoch, u64)>> = BTreeMap::new();
+    for span in in_memory {
+        by_day
+            .entry(day_of(span.to_ms))
+            .or_default()
+            .insert(span.key());
+    }
+
+    let copies_in = |wanted: Tier| {
+        let mut keys = BTreeSet::new();
+        for source in sources {
+            if let ChunkSource::File(tier, name, spans) = source
+                && *tier == wanted
+                && by_day.range(tier.period(name.day)).next().is_some()
+            {
+                let is_in_memory = |span: &&ChunkSpan| {
+                    by_day
+                        .get(&day_of(span.to_ms))
+                        .is_some_and(|keys| keys.contains(&span.key()))
+                };
+                keys.extend(spans.iter().filter(is_in_memory).map(ChunkSpan::key));
+            }
+        }
+        keys
+    };
+    &copies_in(Tier::Hours) - &copies_in(Tier::Samples)
+}
+
 impl ChunkSource {
     fn spans(&self) -> Vec<&ChunkSpan> {
         match self {
@@ -48,7 +86,7 @@ impl ChunkSource {
 
     /// Returns the sort key of the source. Among equal copies of a chunk the first source wins: the
     /// cheapest to read, and then the file with the most chunks.
-    fn priority(&self, interval_ms: i64) -> (u8, Reverse<usize>) {
+    fn priority(&self, interval_ms: i64, expired: &BTreeSet<(Epoch, u64)>) -> (u8, Reverse<usize>) {
         match self {
             Self::File(Tier::Hours, _, spans) => (
                 if interval_ms >= HOUR_MS { 0 } else { 4 },
@@ -60,6 +98,8 @@ impl ChunkSource {
             {
                 (1, Reverse(spans.len()))
             }
+            // Of an expired day, only some chunks remain in memory. They lack the others' corrections.
+            Self::Memory(chunk) if expired.contains(&chunk.span.key()) => (5, Reverse(1)),
             // Imports are not ordered by time. Reading a file that holds more imported chunks
             // leaves fewer rows to sort.
             Self::Memory(chunk) if chunk.span.is_imported() => (3, Reverse(1)),
@@ -75,45 +115,62 @@ pub(crate) struct SourceSet {
     chunks: Vec<Arc<Chunk>>,
     /// Each file appears once per layer, with that layer's selection mask.
     files: Vec<(Tier, FileName, Arc<HistoryFile>, Vec<bool>)>,
-    /// The first error from a file that could not be opened.
-    open_error: Option<io::Error>,
+    /// The first error from a file that could not be opened or read.
+    error: OnceLock<io::Error>,
 }
 
 impl SourceSet {
-    /// Fails if a file could not be opened. A query shows a gap instead, but a stored result would
+    /// Fails if a file could not be opened or read. A query shows a gap instead, but a stored result would
     /// stay wrong.
-    pub(crate) fn require_all(mut self) -> io::Result<Self> {
-        match self.open_error.take() {
-            Some(error) => Err(error),
-            None => Ok(self),
+    pub(crate) fn check(&self) -> io::Result<()> {
+        match self.error.get() {
+            Some(error) => Err(io::Error::new(error.kind(), error.to_string())),
+            None => Ok(()),
         }
     }
 
-    pub(crate) const fn lacks_file(&self) -> bool {
-        self.open_error.is_some()
+    /// Returns the sources, unless [`Self::check`] fails.
+    pub(crate) fn require_all(self) -> io::Result<Self> {
+        self.check().map(|()| self)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.chunks.is_empty() && self.files.is_empty()
     }
 
-    fn skip_file(&mut self, name: &FileName, error: &io::Error) {
+    fn skip_file(&self, name: &FileName, error: &io::Error) {
         tracing::warn!(%error, "cannot read {name}; its data is missing from the result");
-        self.open_error
-            .get_or_insert_with(|| io::Error::new(error.kind(), format!("{name}: {error}")));
+        self.error
+            .get_or_init(|| io::Error::new(error.kind(), format!("{name}: {error}")));
     }
 
-    /// Returns the last millisecond of the chunks that are read as hourly rollups.
-    pub(crate) fn rollups_end_ms(&self) -> Option<i64> {
-        let mut end_ms = None;
-        for (_, _, file, selected) in self.files.iter().filter(|(tier, ..)| *tier == Tier::Hours) {
-            for ((_, span), is_selected) in file.footer().chunks.iter().zip(selected) {
-                if *is_selected {
-                    end_ms = end_ms.max(Some(span.to_ms));
-                }
-            }
-        }
-        end_ms
+    /// Returns the selected chunks, each with whether it is read as hourly rollups.
+    fn spans(&self) -> impl Iterator<Item = (&ChunkSpan, bool)> {
+        let in_files = self.files.iter().flat_map(|(tier, _, file, selected)| {
+            let chunks = file.footer().chunks.iter().zip(selected);
+            chunks
+                .filter(|(_, is_selected)| **is_selected)
+                .map(|((_, span), _)| (span, *tier == Tier::Hours))
+        });
+        let in_memory = self.chunks.iter().map(|chunk| (&chunk.span, false));
+        in_memory.chain(in_files)
+    }
+
+    pub(crate) fn has_chunk_at(&self, time_ms: i64) -> bool {
+        self.spans()
+            .any(|(span, _)| (span.from_ms..span.to_ms).contains(&time_ms))
+    }
+
+    /// Returns the days of the chunks that are read as hourly rollups.
+    pub(crate) fn days_with_rollups(&self) -> BTreeSet<i64> {
+        let hourly = self.spans().filter(|(_, is_hourly)| *is_hourly);
+        hourly.map(|(span, _)| day_of(span.to_ms)).collect()
+    }
+
+    /// Returns whether a part of a period is read as hourly rollups.
+    pub(crate) fn has_rollups_in(&self, (from_ms, to_ms): (i64, i64)) -> bool {
+        self.spans()
+            .any(|(span, is_hourly)| is_hourly && span.from_ms < to_ms && from_ms <= span.to_ms)
     }
 
     #[cfg(test)]
@@ -130,19 +187,31 @@ impl SourceSet {
             })
             .collect();
         SourceScan {
-            chunks: &self.chunks,
+            sources: self,
             files,
+            removals: self
+                .spans()
+                .filter(|(span, _)| !span.removals.is_empty())
+                .collect(),
         }
     }
 }
 
 /// Reads a [`SourceSet`] tag by tag. Each file is read once, however many tags are requested.
 pub(crate) struct SourceScan<'f> {
-    chunks: &'f [Arc<Chunk>],
+    sources: &'f SourceSet,
     files: Vec<(Tier, &'f FileName, TagScanner<'f>)>,
+    /// The chunks that take back imports, each with whether it is in a file of hourly rollups.
+    removals: Vec<(&'f ChunkSpan, bool)>,
 }
 
 impl<'f> SourceScan<'f> {
+    /// Returns whether rollups may still include samples of "device/tag" that were removed.
+    pub(crate) fn has_recent_removal(&self, name: &str) -> bool {
+        let recent = self.removals.iter().filter(|(_, is_hourly)| !is_hourly);
+        !Removals::of_tag(recent.map(|(span, _)| *span), name).is_empty()
+    }
+
     /// Returns the parts of "device/tag", or `None` if the rows from files exceed `rows_left`.
     pub(crate) fn parts(
         &mut self,
@@ -153,31 +222,35 @@ impl<'f> SourceScan<'f> {
         rows_left: &mut usize,
     ) -> Option<Vec<TagPart<'f>>> {
         let mut parts: Vec<TagPart<'_>> = self
+            .sources
             .chunks
             .iter()
             .map(|chunk| TagPart::from_chunk(chunk, name))
             .collect();
 
+        let removals = Removals::of_tag(self.removals.iter().map(|(span, _)| *span), name);
+        for part in &mut parts {
+            removals.apply(part, &[]);
+        }
+
         let mut corrupt = vec![];
         for (number, (tier, file_name, file)) in self.files.iter_mut().enumerate() {
             match file.read_tag(name, from_ms, to_ms) {
-                Ok(part) => {
+                Ok(mut part) => {
+                    removals.apply(&mut part, file.file_chunks());
                     *rows_left = rows_left
                         .checked_sub(part.pieces.iter().map(|piece| piece.rows.len()).sum())?;
                     parts.push(part);
                 }
-                Err(error) => match recorder
-                    .store(*tier)
-                    .filter(|_| error.kind() == io::ErrorKind::InvalidData)
-                {
-                    Some(store) => {
+                Err(error) => {
+                    self.sources.skip_file(file_name, &error);
+                    if error.kind() == io::ErrorKind::InvalidData
+                        && let Some(store) = recorder.store(*tier)
+                    {
                         store.quarantine(file_name, &error);
                         corrupt.push(number);
                     }
-                    None => {
-                        tracing::warn!(%error, name, "cannot read {file_name}; its data is missing from the result")
-                    }
-                },
+                }
             }
         }
 
@@ -227,11 +300,17 @@ impl Recorder {
             )
         };
         let mut source_set = SourceSet::default();
-        if complete_since.is_none_or(|since| since > from_ms) {
-            sources.extend(self.files_of(segment, (from_ms, to_ms), &mut source_set)?);
+        // The journal can outlast a day's files, but without the imports that corrected that day.
+        let first_day = day_of(from_ms);
+        let has_samples =
+            |store: Arc<FileStore>| !store.files_of(segment, first_day..first_day + 1).is_empty();
+        let is_complete = complete_since.is_some_and(|since| since <= from_ms);
+        if !is_complete || !self.store(Tier::Samples).is_none_or(has_samples) {
+            sources.extend(self.files_of(segment, (from_ms, to_ms), &source_set)?);
         }
 
-        sources.sort_by_key(|source| source.priority(interval_ms));
+        let expired = expired_in_memory(&sources);
+        sources.sort_by_key(|source| source.priority(interval_ms, &expired));
         let layers = split_into_layers(&sources.iter().map(ChunkSource::spans).collect::<Vec<_>>());
 
         for (source, mut layers) in sources.into_iter().zip(layers) {
@@ -268,12 +347,12 @@ impl Recorder {
         &self,
         segment: &str,
         (from_ms, to_ms): (i64, i64),
-        source_set: &mut SourceSet,
+        source_set: &SourceSet,
     ) -> Result<Vec<ChunkSource>, FileGone> {
         let mut sources = vec![];
         for tier in [Tier::Samples, Tier::Hours] {
             let Some(store) = self.store(tier) else {
-                source_set.open_error = Some(not_open_error());
+                source_set.error.get_or_init(not_open_error);
                 continue;
             };
 

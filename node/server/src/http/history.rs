@@ -10,6 +10,7 @@ use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use labkeeper_api::error::ApiError;
+use labkeeper_api::history::import_file::import_file;
 use labkeeper_api::history::{History, QueryStream};
 use labkeeper_config::{
     ConfigError, DayMonthOrder, Encoding, Epoch, OptionHints, SamplesFormat, parse_samples,
@@ -18,7 +19,6 @@ use labkeeper_config::{
 use labkeeper_history::csv;
 use labkeeper_history::query::SampleRun;
 use labkeeper_history::wide::{self, WideError, WideTable};
-use labkeeper_history::wire::batches;
 use labkeeper_host::clock;
 use labkeeper_model::{ErrorCode, TagPath};
 use labkeeper_proto::v1;
@@ -204,6 +204,8 @@ pub(crate) struct IngestQuery {
     #[serde(default)]
     keep_existing: bool,
     #[serde(default)]
+    replace: bool,
+    #[serde(default)]
     actor: String,
     #[serde(default)]
     source: String,
@@ -243,9 +245,14 @@ pub(crate) async fn ingest(
         undeclared,
         dry_run,
         keep_existing,
+        replace,
         actor,
         source,
     } = query(parameters)?;
+    if replace && keep_existing {
+        let message = "replace and keep_existing exclude each other";
+        return Err(ApiError::new(ErrorCode::BadRequest, message).into());
+    }
     let _slot = state.services.history.acquire_query_slot()?;
 
     let zone =
@@ -304,42 +311,20 @@ pub(crate) async fn ingest(
         .into_iter()
         .map(|(tag, run)| (tag.to_string(), run))
         .collect();
-    let hold_ms = u64::try_from(parsed.hold_ms).unwrap_or(0);
-    let request = v1::IngestHistoryRequest {
-        hold_ms,
+    let options = v1::IngestHistoryRequest {
         undeclared,
         dry_run,
         keep_existing,
+        replace_rollups: replace,
         actor,
         source,
         ..Default::default()
     };
 
-    let mut total = v1::IngestHistoryResponse::default();
-    let mut import = labkeeper_api::history::ingest::Import::new(
-        state.services.history.clone(),
-        state.services.cluster.clone(),
-    );
-    for tags in batches(&tags) {
-        let imported = import
-            .import_message(v1::IngestHistoryRequest {
-                tags,
-                ..request.clone()
-            })
-            .await?;
-        for (tag, count) in &imported.skipped_by_tag {
-            *total.skipped_by_tag.entry(tag.clone()).or_default() += count;
-        }
-        total = v1::IngestHistoryResponse {
-            samples: total.samples + imported.samples,
-            replaced: total.replaced + imported.replaced,
-            skipped: total.skipped + imported.skipped,
-            skipped_by_tag: total.skipped_by_tag,
-            ..imported
-        };
-    }
-
-    total.warnings = parsed.warnings.iter().map(ToString::to_string).collect();
+    let mut total = import_file(&state.services, &tags, &options).await?;
+    total
+        .warnings
+        .splice(..0, parsed.warnings.iter().map(ToString::to_string));
     Ok(Json(total))
 }
 

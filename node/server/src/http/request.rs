@@ -3,8 +3,8 @@
 
 use super::route::BODY_BYTES_MAX;
 use axum::body::Bytes;
-use axum::extract::Query;
 use axum::extract::rejection::{BytesRejection, QueryRejection};
+use axum::extract::{Query, RawQuery};
 use axum::http::{HeaderMap, StatusCode};
 use labkeeper_api::documents::REQUEST_BYTES_MAX;
 use labkeeper_api::error::ApiError;
@@ -42,6 +42,17 @@ pub(crate) fn body<T: DeserializeOwned>(received: Body) -> Result<T, ApiError> {
     let parsed = serde_json::from_slice(&body)
         .or_else(|error| without_nulls(&body).map_or(Err(error), serde_json::from_value));
     parsed.map_err(|error| ApiError::new(ErrorCode::BadRequest, format!("body: {error}")))
+}
+
+/// Like [`body`], but refuses a query. A destructive call must not ignore `?dry_run=true`.
+pub(crate) fn body_alone<T: DeserializeOwned>(
+    (RawQuery(query), received): (RawQuery, Body),
+) -> Result<T, ApiError> {
+    if query.is_some_and(|query| !query.is_empty()) {
+        let message = "query: this route takes all of its fields in the body";
+        return Err(ApiError::new(ErrorCode::BadRequest, message));
+    }
+    body(received)
 }
 
 /// Like [`body`], but an empty body is the default message.

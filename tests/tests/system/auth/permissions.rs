@@ -172,6 +172,7 @@ fn targeted_request(call: &str, command: &Value) -> anyhow::Result<String> {
     let now = jiff::Timestamp::now().as_millisecond();
     let request = match call {
         "IngestHistory" => return Ok(format!("time,{TAG}\n{},8\n", now - 60_000)),
+        "RemoveImportedHistory" => json!({ "periods": [{ "tag": TAG, "toUnixMs": now }] }),
         "SetSetpoint" | "RunAction" | "SelectTag" | "CountersignSelection" => {
             json!({ "id": id, "tag": TAG, "value": { "unsigned": 7 } })
         }

@@ -214,6 +214,15 @@ pub(super) fn most_expensive(call: Call, site: &v1::Site) -> Option<Request> {
         })
         .succeeds(),
         IngestHistory => samples().succeeds(),
+        RemoveImportedHistory => request!(RemoveImportedHistoryRequest {
+            periods: vec![v1::HistoryPeriod {
+                tag: "**".into(),
+                from_unix_ms: 0,
+                to_unix_ms: now
+            }],
+            dry_run: true
+        })
+        .succeeds(),
         CheckHistory => request!(CheckHistoryRequest {
             read: true,
             node: String::new()

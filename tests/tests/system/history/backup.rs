@@ -42,7 +42,7 @@ async fn wait_for_last_value(
 
 /// Imports data for tags that are not configured: texts that include a bad sample, and hourly
 /// rollups.
-async fn store_old_rows(client: &Client, day: i64) -> anyhow::Result<()> {
+pub(super) async fn store_old_rows(client: &Client, day: i64) -> anyhow::Result<()> {
     let numbers = |numbers: [f64; 3]| {
         numbers
             .iter()
@@ -93,7 +93,7 @@ async fn store_old_rows(client: &Client, day: i64) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn time(unix_ms: i64) -> anyhow::Result<String> {
+pub(super) fn time(unix_ms: i64) -> anyhow::Result<String> {
     Ok(jiff::Timestamp::from_millisecond(unix_ms)?.to_string())
 }
 

@@ -1,7 +1,7 @@
 //! `labkeeper history import`: imports samples from CSV files or from Parquet files.
 
 use super::zone::ZoneChoice;
-use super::{import_parquet, time};
+use super::{import_parquet, remove, time};
 use crate::client::{Client, ClientArgs, Retry};
 use crate::commands::site::fetch_config;
 use crate::error::CliError;
@@ -13,7 +13,7 @@ use labkeeper_config::{
 use labkeeper_history::query::SampleRun;
 use labkeeper_history::restore::Restore;
 use labkeeper_history::series::Series;
-use labkeeper_history::wire::batches;
+use labkeeper_history::wire::{import_requests, period_of};
 use labkeeper_host::clock;
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{ErrorCode, TagPath};
@@ -80,6 +80,10 @@ pub(crate) struct ImportArgs {
     /// Import only the samples that fill a gap, or a period of bad readings
     #[arg(long)]
     keep_existing: bool,
+    /// First remove the earlier imports of each tag between its first and last sample in each file,
+    /// and also replace hours whose samples have expired
+    #[arg(long, conflicts_with = "keep_existing")]
+    replace: bool,
     /// Only show what would be imported
     #[arg(long)]
     dry_run: bool,
@@ -143,7 +147,7 @@ struct ImportJson {
     kept: bool,
     /// The measured samples that get another value; `null` if the node is too old to count them.
     replaced: Option<u64>,
-    /// The samples that `--keep-existing` leaves out.
+    /// The samples that are left out, by `--keep-existing` or because their hours have expired.
     skipped: u64,
     tags: Vec<TagJson>,
 }
@@ -174,6 +178,8 @@ struct Summary {
     names: BTreeSet<String>,
     /// How many samples are older than the node's retention.
     beyond_retention: usize,
+    /// The period of each tag in each file.
+    periods: Vec<v1::HistoryPeriod>,
 }
 
 /// The first and the last timestamp of each tag in each CSV file.
@@ -284,14 +290,14 @@ async fn import_csv(args: &ImportArgs, sender: &mut Sender<'_>) -> Result<Summar
             }
         }
 
-        files.push((path, tags, u64::try_from(parsed.hold_ms).unwrap_or(0)));
+        files.push((path, tags));
     }
 
     let kept_from = send(&sender.client, &v1::IngestHistoryRequest::default())
         .await?
         .kept_from_unix_ms;
     let mut summary = Summary::default();
-    for (path, tags, _) in &files {
+    for (path, tags) in &files {
         for (tag, sample_run) in tags {
             check_not_in_future(
                 path,
@@ -303,19 +309,16 @@ async fn import_csv(args: &ImportArgs, sender: &mut Sender<'_>) -> Result<Summar
     }
     summary.check(&site, args.undeclared, kept_from)?;
 
-    for (path, tags, hold_ms) in files {
-        for tags in batches(&tags) {
-            sender
-                .send(
-                    v1::IngestHistoryRequest {
-                        tags,
-                        hold_ms,
-                        ..Default::default()
-                    },
-                    path,
-                    &summary,
-                )
-                .await?;
+    if args.replace {
+        for (_, tags) in &files {
+            sender.check(import_requests(tags)).await?;
+        }
+        sender.remove_earlier(&summary.periods).await?;
+    }
+
+    for (path, tags) in files {
+        for request in import_requests(&tags) {
+            sender.send(request, path, &summary).await?;
         }
     }
     Ok(summary)
@@ -384,20 +387,33 @@ async fn import_parquet_files(
     }
     summary.check(&site, args.undeclared, kept_from)?;
 
+    if args.replace {
+        for source in &sources {
+            sender
+                .check(restore_requests(source, &mut Restore::default())?)
+                .await?;
+        }
+        sender.remove_earlier(&summary.periods).await?;
+    }
+
     let mut restore = Restore::default();
     for source in &sources {
-        let mut contents = source.read()?;
-        // A file exported by version 0.2 may cover a period that ends in the future.
-        contents.period = contents.period.start.max(0)
-            ..contents
-                .period
-                .end
-                .min(clock::now().as_millis() + AHEAD_MS_MAX);
-        for request in restore.requests(contents) {
+        for request in restore_requests(source, &mut restore)? {
             sender.send(request, &source.path, &summary).await?;
         }
     }
     Ok(summary)
+}
+
+fn restore_requests(
+    source: &import_parquet::Source,
+    restore: &mut Restore,
+) -> Result<Vec<v1::IngestHistoryRequest>, CliError> {
+    let mut contents = source.read()?;
+    // A file exported by version 0.2 may cover a period that ends in the future.
+    let latest_ms = clock::now().as_millis() + AHEAD_MS_MAX;
+    contents.period = contents.period.start.max(0)..contents.period.end.min(latest_ms);
+    Ok(restore.requests(contents))
 }
 
 fn check_not_in_future(file: &Path, sample_run: &SampleRun, remedy: &str) -> Result<(), CliError> {
@@ -419,7 +435,9 @@ fn check_not_in_future(file: &Path, sample_run: &SampleRun, remedy: &str) -> Res
 }
 
 impl Summary {
-    fn add(&mut self, tag: &str, SampleRun { rows, .. }: &SampleRun, kept_from: i64) {
+    fn add(&mut self, tag: &str, run: &SampleRun, kept_from: i64) {
+        let rows = &run.rows;
+        self.periods.extend(period_of(tag, run, kept_from));
         self.names.insert(tag.to_owned());
         let (Some(&from_ms), Some(&to_ms)) = (rows.time_ms.first(), rows.time_ms.last()) else {
             return;
@@ -521,6 +539,7 @@ struct Sender<'a> {
     replaced: Option<u64>,
     skipped: u64,
     skipped_by_tag: BTreeMap<String, usize>,
+    interleaved: u64,
     reported_at: Instant,
 }
 
@@ -539,6 +558,7 @@ impl<'a> Sender<'a> {
             replaced: Some(0),
             skipped: 0,
             skipped_by_tag: BTreeMap::new(),
+            interleaved: 0,
             reported_at: Instant::now(),
         })
     }
@@ -560,12 +580,62 @@ impl<'a> Sender<'a> {
             ),
         }
 
-        if self.skipped > 0 {
+        let skipped = self.skipped;
+        if skipped > 0 && self.args.keep_existing {
             note(format!(
-                "{} samples {verb} left out, because the history has no gap at their times",
-                self.skipped
+                "{skipped} samples {verb} left out, because the history has no gap at their times"
+            ));
+        } else if skipped > 0 {
+            note(format!(
+                "warning: {skipped} samples {verb} left out, because only rollups remain of their hours; --replace takes a file with whole hours"
             ));
         }
+
+        if self.interleaved > 0 && !self.args.replace {
+            note(format!(
+                "warning: {} samples of earlier imports remain between the new ones; take a wrong import back with `history remove`, or repeat this one with --replace",
+                self.interleaved
+            ));
+        }
+    }
+
+    /// Lets the node validate requests, so that nothing is removed for a file that it would refuse.
+    async fn check(
+        &self,
+        requests: impl IntoIterator<Item = v1::IngestHistoryRequest>,
+    ) -> Result<(), CliError> {
+        for request in requests {
+            let request = v1::IngestHistoryRequest {
+                undeclared: self.args.undeclared,
+                dry_run: true,
+                replace_rollups: true,
+                ..request
+            };
+            send(&self.client, &request).await?;
+        }
+        Ok(())
+    }
+
+    /// Takes back the earlier imports of these periods, unless the node refuses any of them.
+    async fn remove_earlier(&self, periods: &[v1::HistoryPeriod]) -> Result<(), CliError> {
+        let mut response = remove::send(&self.args.client, periods, true).await?;
+        if response.tags.is_empty() {
+            return Ok(());
+        }
+
+        let mut verb = "would be";
+        if !self.args.dry_run {
+            response = remove::send(&self.args.client, periods, false).await?;
+            verb = "were";
+        }
+
+        let samples: u64 = response.tags.iter().map(|tag| tag.samples).sum();
+        let rollups: u64 = response.tags.iter().map(|tag| tag.rollups).sum();
+        note(format!(
+            "{samples} samples and {rollups} hourly rollups of earlier imports {verb} removed"
+        ));
+        remove::warn_of_sinks(&response);
+        Ok(())
     }
 
     async fn send(
@@ -583,12 +653,14 @@ impl<'a> Sender<'a> {
             undeclared,
             dry_run,
             keep_existing,
+            replace,
             ..
         } = *self.args;
         let request = v1::IngestHistoryRequest {
             undeclared,
             dry_run,
             keep_existing,
+            replace_rollups: replace,
             actor: self.args.client.actor(),
             source,
             ..request
@@ -597,6 +669,7 @@ impl<'a> Sender<'a> {
         let response = send(&self.client, &request).await?;
         self.sent += response.samples + response.skipped;
         self.skipped += response.skipped;
+        self.interleaved += response.interleaved;
         for (tag, count) in &response.skipped_by_tag {
             *self.skipped_by_tag.entry(tag.clone()).or_default() += *count as usize;
         }

@@ -15,6 +15,8 @@ use std::sync::Arc;
 pub(super) struct Source {
     pub(super) path: PathBuf,
     selected: Vec<bool>,
+    /// The chunks in all files of its segment that take back imports.
+    removals: Arc<[ChunkSpan]>,
 }
 
 /// Whether a file can hold hourly rollups, its path, and its chunks.
@@ -70,6 +72,12 @@ pub(super) fn find(paths: &[PathBuf]) -> Result<Vec<Source>, CliError> {
                 .collect::<Vec<_>>(),
         );
 
+        let all_spans = files.iter().flat_map(|(.., spans)| spans);
+        let removals: Arc<[ChunkSpan]> = all_spans
+            .filter(|span| !span.removals.is_empty())
+            .cloned()
+            .collect();
+
         for ((_, path, spans), chosen_copies) in files.into_iter().zip(chosen_copies) {
             // An export has one chunk without records. Its key is the same in every export.
             let selected: Vec<bool> = spans
@@ -82,7 +90,12 @@ pub(super) fn find(paths: &[PathBuf]) -> Result<Vec<Source>, CliError> {
                 .zip(&selected)
                 .find(|(_, is_selected)| **is_selected)
                 .map(|(span, _)| (span.epoch, span.from_ms));
-            sources.extend(first.map(|first| (first, Source { path, selected })));
+            let source = Source {
+                path,
+                selected,
+                removals: removals.clone(),
+            };
+            sources.extend(first.map(|first| (first, source)));
         }
     }
 
@@ -94,7 +107,7 @@ impl Source {
     /// Reads the rows and gaps of the selected chunks.
     pub(super) fn read(&self) -> Result<FileContents, CliError> {
         open(&self.path)
-            .and_then(|file| file.contents(&self.selected))
+            .and_then(|file| file.contents(&self.selected, &self.removals))
             .map_err(|error| unreadable(&self.path, &error))
     }
 }

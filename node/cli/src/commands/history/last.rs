@@ -49,7 +49,8 @@ pub(super) async fn values(
             let last_ms_query = v1::QueryHistoryRequest {
                 selectors,
                 from_unix_ms: end - 1,
-                to_unix_ms: end,
+                // An import ends with its last sample.
+                to_unix_ms: request.to_unix_ms.min(end + 1),
                 ..Default::default()
             };
             query(client, &last_ms_query, |response| {

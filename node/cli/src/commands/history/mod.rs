@@ -7,6 +7,7 @@ mod import;
 mod import_parquet;
 mod json;
 mod last;
+mod remove;
 mod show;
 mod sparkline;
 pub(crate) mod time_arg;
@@ -86,6 +87,7 @@ pub(crate) struct HistoryArgs {
 #[derive(Debug, clap::Subcommand)]
 enum HistoryCommand {
     Import(import::ImportArgs),
+    Remove(remove::RemoveArgs),
     /// Show how much history each node stores, and how long its space will last
     Status(ClientArgs),
     /// Make every node check all of its history files; damaged ones are fetched again from other
@@ -133,6 +135,7 @@ impl TimeRange {
 pub(crate) async fn run(mut args: HistoryArgs) -> Result<(), CliError> {
     match args.command {
         Some(HistoryCommand::Import(args)) => return import::run(args).await,
+        Some(HistoryCommand::Remove(args)) => return remove::run(args).await,
         Some(HistoryCommand::Status(args)) => return check::run(&args, false).await,
         Some(HistoryCommand::Verify(args)) => return check::run(&args, true).await,
         None => {}

@@ -286,6 +286,7 @@ impl World {
             tags,
             samples,
             hold_ms: 20_000,
+            tag_holds_ms: Default::default(),
             coverage: None,
         };
         drop(

@@ -1,0 +1,253 @@
+//! Builds hourly rollups from a resolved history, and continues them into the samples that follow.
+//!
+//! Recorded and imported rollups are stored apart. Both summarize the resolved history, but each
+//! moment belongs to only one chunk: to a recorded one if there is any, and else to the latest
+//! import. The rollups of one hour can therefore be added.
+//!
+//! ```text
+//!   recorded chunks    [────────────]        [────────]
+//!   imported chunks          [─────────────────────]
+//!   rollups            [ recorded   ][import][recorded]
+//! ```
+
+use crate::files::day_of;
+use crate::gap::Gap;
+use crate::query::{ChunkInfo, QueryResult, SampleRun, TagPart};
+use crate::rows::Rows;
+use crate::span::ChunkSpan;
+use crate::steps::steps;
+use crate::trend::{HOUR_MS, roll_up};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+/// A day's first chunk can start this long before its midnight.
+const BEFORE_MIDNIGHT_MS_MAX: i64 = 1_000;
+
+/// Returns the parts of a file's period that belong to no chunk of another file. `parts` has all
+/// chunks of that period.
+pub fn own_periods<'p>(
+    parts: impl Iterator<Item = &'p TagPart<'p>>,
+    is_own: impl Fn(&ChunkSpan) -> bool,
+    period: Range<i64>,
+) -> Vec<Range<i64>> {
+    let mut changes = vec![];
+    for chunk in parts
+        .flat_map(|part| &part.chunks)
+        .filter(|chunk| chunk.is_recorded)
+    {
+        let span = chunk.span;
+        let rank = (!span.is_imported(), span.key(), is_own(span));
+
+        // A chunk's start is the last millisecond of the previous one, unless an import begins there.
+        let is_continued = !span.is_imported() || day_of(chunk.from_ms) < day_of(chunk.to_ms);
+        let from_ms = (chunk.from_ms + i64::from(is_continued)).max(period.start);
+        let to_ms = (chunk.to_ms + 1).min(period.end);
+        if from_ms < to_ms {
+            changes.extend([(from_ms, Some(rank)), (to_ms, Some(rank))]);
+        }
+    }
+    changes.push((period.end, None));
+    changes.sort_unstable();
+
+    let mut periods: Vec<Range<i64>> = vec![];
+    let mut current = BTreeSet::new();
+    let mut from_ms = period.start;
+    for (time_ms, rank) in changes {
+        let is_own = current.last().is_none_or(|(_, _, is_own)| *is_own);
+        if is_own && from_ms < time_ms {
+            match periods.last_mut().filter(|last| last.end == from_ms) {
+                Some(last) => last.end = time_ms,
+                None => periods.push(from_ms..time_ms),
+            }
+        }
+
+        from_ms = time_ms;
+        if let Some(rank) = rank
+            && !current.remove(&rank)
+        {
+            current.insert(rank);
+        }
+    }
+    periods
+}
+
+/// Returns the chunks that have a part's tag, and start before a time. A file of rollups also has
+/// later days, whose files of samples the query has not listed.
+fn chunks_before<'p>(part: &'p TagPart<'p>, to_ms: i64) -> impl Iterator<Item = &'p ChunkInfo<'p>> {
+    let chunks = part.chunks.iter();
+    chunks.filter(move |chunk| chunk.is_recorded && chunk.from_ms < to_ms)
+}
+
+/// Returns whether these parts mix rollups with samples that are not among their inputs. A query
+/// must then read samples, as far as they exist.
+pub fn has_outdated_rollups<'p>(parts: impl Iterator<Item = &'p TagPart<'p>>, to_ms: i64) -> bool {
+    let mut last_hourly_day = None;
+    // For each day, the parts of samples that have five-minute rollups, and those that are imported.
+    let mut sampled: BTreeMap<i64, Vec<(bool, bool)>> = BTreeMap::new();
+
+    for part in parts {
+        let days = chunks_before(part, to_ms).map(|chunk| day_of(chunk.span.to_ms));
+        if part.is_hourly {
+            last_hourly_day = last_hourly_day.max(days.max());
+            continue;
+        }
+
+        let has_rollups = part
+            .pieces
+            .iter()
+            .any(|piece| !piece.rows.rollups.is_empty());
+        let is_imported = part.chunks.iter().any(|chunk| chunk.span.is_imported());
+        if let Some(day) = days.max() {
+            sampled
+                .entry(day)
+                .or_default()
+                .push((has_rollups, is_imported));
+        }
+    }
+
+    // Five-minute rollups know only their own file. Hourly ones also depend on earlier days.
+    let is_mixed = |parts: &Vec<(bool, bool)>| {
+        parts.len() > 1
+            && parts.iter().any(|(has_rollups, _)| *has_rollups)
+            && parts.iter().any(|(_, is_imported)| *is_imported)
+    };
+    let precedes_hours = |day: &i64| Some(*day) <= last_hourly_day;
+    sampled.keys().any(precedes_hours) || sampled.values().any(is_mixed)
+}
+
+impl QueryResult {
+    /// Returns the hourly rollups of these periods, which must be sorted.
+    pub fn hourly_rollups(&self, periods: &[Range<i64>]) -> Vec<SampleRun> {
+        let mut runs = vec![];
+        for run in &self.runs {
+            let mut rows = Rows::default();
+            for period in periods {
+                let from_ms = period.start.max(run.rows.time_range().start);
+                let to_ms = self.end_of_run(run, period.end);
+                if from_ms < to_ms {
+                    let rollups = roll_up_period(&run.rows, &self.gaps, from_ms..to_ms);
+                    rows.extend(&rollups, 0..rollups.len());
+                }
+            }
+
+            if !rows.is_empty() {
+                runs.push(SampleRun {
+                    unit: run.unit.clone(),
+                    kind: run.kind.clone(),
+                    rows,
+                });
+            }
+        }
+        runs
+    }
+}
+
+/// Returns the rollups of a period. The last one has the value at its end.
+fn roll_up_period(all: &Rows, gaps: &[Gap], period: Range<i64>) -> Rows {
+    let first_row_from = |time_ms: i64| all.time_ms.partition_point(|row_ms| *row_ms < time_ms);
+    let mut first = first_row_from(period.start + 1).saturating_sub(1);
+    // The period can start within the last rollup of an expired day, which must not count twice.
+    let end = first_row_from(period.end);
+    while first < end && all.rollups.contains_key(&first) {
+        first += 1;
+    }
+
+    let mut rows = Rows::default();
+    rows.extend(all, first..end);
+    if !all.text.is_empty() {
+        return roll_up(
+            &text_rows(&rows, gaps, period.start),
+            gaps,
+            period.start,
+            period.end,
+            HOUR_MS,
+        );
+    }
+    roll_up(&rows, gaps, period.start, period.end, HOUR_MS)
+}
+
+/// Returns the rows from `from_ms` on, because text keeps its changes. A setpoint may have none for
+/// months, and is then repeated, so that a query finds it.
+fn text_rows(all: &Rows, gaps: &[Gap], from_ms: i64) -> Rows {
+    let first = all.time_ms.partition_point(|time_ms| *time_ms < from_ms);
+    let mut rows = Rows::default();
+    rows.extend(all, first..all.len());
+
+    if rows.is_empty() && steps(all, gaps, from_ms..from_ms + 1).next().is_some() {
+        rows.extend(all, first - 1..first);
+        rows.time_ms[0] = from_ms;
+    }
+    rows
+}
+
+/// Adds the value that holds from an hourly rollup as a sample, wherever samples follow the rollups
+/// before `to_ms`.
+pub(crate) fn continue_rollups(
+    parts: &[&TagPart<'_>],
+    runs: &mut [SampleRun],
+    gaps: &[Gap],
+    to_ms: i64,
+) {
+    if !parts.iter().any(|part| part.is_hourly) {
+        return;
+    }
+    let chunks = |is_hourly: bool| {
+        let parts = parts.iter().filter(move |part| part.is_hourly == is_hourly);
+        parts.flat_map(move |part| chunks_before(part, to_ms - 1))
+    };
+    runs.iter_mut().for_each(|run| run.rows.sort_and_dedup());
+
+    // A chunk's start is the last millisecond of the previous one.
+    let starts_ms: BTreeSet<i64> = chunks(false).map(|chunk| chunk.from_ms + 1).collect();
+    for start_ms in starts_ms {
+        let has_begun = |run: &&mut SampleRun| {
+            run.rows
+                .time_ms
+                .first()
+                .is_some_and(|first_ms| *first_ms <= start_ms)
+        };
+        let Some(SampleRun { rows, .. }) = runs.iter_mut().rfind(has_begun) else {
+            continue;
+        };
+        let row = rows.time_ms.partition_point(|time_ms| *time_ms <= start_ms) - 1;
+        let is_hourly = rows
+            .rollups
+            .get(&row)
+            .is_some_and(|rollup| rollup.interval_ms == HOUR_MS);
+        if !is_hourly || !(rows.time_ms[row] + 1..=rows.end(row)).contains(&start_ms) {
+            continue;
+        }
+
+        // An import can also start in the middle of a rollup, which then has no value for it.
+        let is_at_end = rows.end(row) - start_ms <= BEFORE_MIDNIGHT_MS_MAX
+            || chunks(true).map(|chunk| chunk.to_ms + 1).max() == Some(start_ms);
+        let is_in_gap = gaps
+            .iter()
+            .any(|gap| (gap.from_ms..gap.to_ms).contains(&start_ms));
+        if let Some(value) = rows
+            .value_after_rollup(row)
+            .filter(|_| is_at_end && !is_in_gap)
+        {
+            rows.insert(start_ms, value);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::files::DAY_MS;
+    use crate::stored_value::StoredValue;
+    use labkeeper_model::{Quality, Value};
+
+    #[test]
+    fn text_that_never_changes_has_a_row_on_each_day() {
+        let mut rows = Rows::default();
+        let mode = Value::Text("persistent".into());
+        rows.push(5, StoredValue::new(Some(&mode), Quality::Good));
+
+        let next_day = roll_up_period(&rows, &[], DAY_MS..2 * DAY_MS);
+        assert_eq!(next_day.time_ms, [DAY_MS]);
+        assert_eq!(next_day.text[&0], "persistent");
+    }
+}

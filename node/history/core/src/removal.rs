@@ -1,0 +1,204 @@
+//! Takes back imported samples. A removal is an imported chunk without samples, which lies within
+//! one day. It applies to the imported chunks that rank below it, and never to recorded ones.
+//!
+//! ```text
+//!   earlier import    x x x x x x x x x x
+//!   removal                 [─────)
+//!   later import              y y
+//!   result            x x x   y y x x x x
+//! ```
+//!
+//! A merge drops the removed rows. The rows of a file therefore already lack what its own removals
+//! take back.
+
+use crate::files::day_of;
+use crate::query::{ChunkInfo, QueryResult, TagPart};
+use crate::record::RemovedPeriod;
+use crate::rollup_overlay::hours_outside_gaps;
+use crate::rows::Rows;
+use crate::span::ChunkSpan;
+use crate::trend::HOUR_MS;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+/// The removals of one tag by day, each with its chunk.
+#[derive(Debug, Default)]
+pub struct Removals<'c>(BTreeMap<i64, Vec<(&'c ChunkSpan, &'c RemovedPeriod)>>);
+
+impl<'c> Removals<'c> {
+    /// Collects what these chunks take back of "device/tag".
+    pub fn of_tag(chunks: impl IntoIterator<Item = &'c ChunkSpan>, tag: &str) -> Self {
+        let mut by_day: BTreeMap<i64, Vec<_>> = BTreeMap::new();
+        for span in chunks {
+            let first = span.removals.partition_point(|period| *period.tag < *tag);
+            let periods = span.removals[first..].iter();
+            for period in periods.take_while(|period| period.tag == tag) {
+                let of_day = by_day.entry(day_of(span.to_ms)).or_default();
+                of_day.push((span, period));
+            }
+        }
+        Self(by_day)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Removes rows from a part, and shortens the time that its chunks cover. `file` has all chunks
+    /// of the part's file.
+    pub fn apply(&self, part: &mut TagPart<'_>, file: &[(usize, ChunkSpan)]) {
+        if self.is_empty() {
+            return;
+        }
+
+        let spans: Vec<&ChunkSpan> = part.chunks.iter().map(|chunk| chunk.span).collect();
+        for piece in &mut part.pieces {
+            self.remove_rows(piece.rows.to_mut(), &spans, file);
+        }
+
+        for chunk in part
+            .chunks
+            .iter()
+            .filter(|chunk| chunk.is_recorded && chunk.span.inputs.is_some())
+        {
+            for (removal, period) in self.later_than(chunk) {
+                let removed = ChunkInfo {
+                    from_ms: chunk.from_ms.max(period.from_ms),
+                    to_ms: chunk.to_ms.min(period.to_ms - 1),
+                    ..*chunk
+                };
+                if removed.from_ms <= removed.to_ms {
+                    part.removed.push((removed, removal.inputs));
+                }
+            }
+        }
+
+        let chunks = std::mem::take(&mut part.chunks).into_iter();
+        part.chunks = chunks.flat_map(|chunk| self.cut(chunk)).collect();
+    }
+
+    /// Removes the rows that are taken back. They belong to the chunks `origins` of `file`.
+    pub fn remove_rows(
+        &self,
+        rows: &mut Rows,
+        origins: &[&ChunkSpan],
+        file: &[(usize, ChunkSpan)],
+    ) {
+        if self.is_empty() {
+            return;
+        }
+
+        // The chunks are sorted, so the latest one of each day stays.
+        let imported = origins.iter().filter(|span| span.is_imported());
+        let latest_keys: BTreeMap<i64, _> = imported
+            .map(|span| (day_of(span.to_ms), span.key()))
+            .collect();
+
+        let mut ranges = vec![];
+        for (day, latest_key) in latest_keys {
+            for (removal, period) in self.0.get(&day).into_iter().flatten() {
+                let is_applied = || file.iter().any(|(_, span)| span.key() == removal.key());
+                if latest_key < removal.key() && !is_applied() {
+                    ranges.push((period.from_ms - 1, period.to_ms - 1));
+                }
+            }
+        }
+        rows.remove_ranges(&ranges);
+    }
+
+    /// Returns the removals that rank above an imported chunk, on its days.
+    fn later_than(&self, chunk: &ChunkInfo<'_>) -> Vec<(&'c ChunkSpan, &'c RemovedPeriod)> {
+        let days = self.0.range(day_of(chunk.from_ms)..=day_of(chunk.to_ms));
+        days.flat_map(|(_, removals)| removals.iter().copied())
+            .filter(|(removal, _)| chunk.span.is_imported() && chunk.span.key() < removal.key())
+            .collect()
+    }
+
+    /// Returns the parts of a chunk's time that remain.
+    fn cut<'p>(&self, chunk: ChunkInfo<'p>) -> Vec<ChunkInfo<'p>> {
+        let mut parts = vec![chunk];
+        for (_, period) in self.later_than(&chunk) {
+            let remainders = |part: ChunkInfo<'p>| {
+                let before = (part.from_ms < period.from_ms).then(|| ChunkInfo {
+                    to_ms: part.to_ms.min(period.from_ms),
+                    ..part
+                });
+                let after = (period.to_ms <= part.to_ms).then(|| ChunkInfo {
+                    from_ms: part.from_ms.max(period.to_ms),
+                    ..part
+                });
+                before.into_iter().chain(after)
+            };
+            parts = parts.into_iter().flat_map(remainders).collect();
+        }
+
+        // The chunk still gives its part a rank.
+        if parts.is_empty() {
+            parts.push(ChunkInfo {
+                is_recorded: false,
+                ..chunk
+            });
+        }
+        parts
+    }
+}
+
+/// What a removal takes back of one tag.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RemovalEffect {
+    pub samples: u64,
+    pub rollups: u64,
+    /// The times of the first and the last of those rows.
+    pub times_ms: Option<(i64, i64)>,
+    /// The hours in which an import has corrected recorded samples that have since expired. The
+    /// correction is part of their rollups, and stays.
+    pub corrected_hours: BTreeSet<i64>,
+}
+
+impl RemovalEffect {
+    /// Counts the rows of a period. `imported` has no recorded rows.
+    pub fn count_rows(&mut self, imported: &QueryResult, period: &Range<i64>) {
+        for rows in imported.runs.iter().map(|run| &run.rows) {
+            let first_row_from =
+                |time_ms: i64| rows.time_ms.partition_point(|row_ms| *row_ms < time_ms);
+            let range = first_row_from(period.start)..first_row_from(period.end);
+            if range.is_empty() {
+                continue;
+            }
+
+            let rollups = rows.rollups.range(range.clone()).count();
+            self.rollups += rollups as u64;
+            self.samples += (range.len() - rollups) as u64;
+
+            let (first_ms, last_ms) = (rows.time_ms[range.start], rows.time_ms[range.end - 1]);
+            let (earliest_ms, latest_ms) = self.times_ms.unwrap_or((first_ms, last_ms));
+            self.times_ms = Some((earliest_ms.min(first_ms), latest_ms.max(last_ms)));
+        }
+    }
+
+    /// Adds the hours in which a chunk has covered recorded time, of which only rollups remain.
+    /// `recorded` has the history of the period.
+    pub fn find_corrections(
+        &mut self,
+        chunk: &ChunkInfo<'_>,
+        recorded: &QueryResult,
+        period: &Range<i64>,
+    ) {
+        let covered = chunk.from_ms.max(period.start)..(chunk.to_ms + 1).min(period.end);
+        let gaps = recorded.gaps.iter().map(|gap| gap.from_ms..gap.to_ms);
+        let has_expired =
+            |hour: &i64| recorded.has_rollup_in(&(hour * HOUR_MS..(hour + 1) * HOUR_MS));
+
+        let hours = hours_outside_gaps(covered, chunk.pauses().chain(gaps));
+        self.corrected_hours
+            .extend(hours.into_iter().filter(has_expired));
+    }
+}
+
+impl QueryResult {
+    /// Returns whether a period lies wholly in gaps.
+    pub fn is_gap(&self, period: Range<i64>) -> bool {
+        let gaps = self.gaps.iter().map(|gap| gap.from_ms..gap.to_ms);
+        hours_outside_gaps(period, gaps).is_empty()
+    }
+}

@@ -1,0 +1,75 @@
+//! Decides how long each row of a resolved history holds. Trends, statistics and rollups see only
+//! these steps.
+//!
+//! ```text
+//!   rows     .     .        gap    .
+//!   steps    [─────[────)          [───────)
+//! ```
+
+use crate::gap::Gap;
+use crate::query::{QueryResult, SampleRun};
+use crate::rows::{Rollup, Rows};
+use crate::stored_value::QualityByte;
+use std::ops::Range;
+
+/// The time for which one row holds. Its unit is that of its run.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Step<'r> {
+    pub(crate) from_ms: i64,
+    /// The end, exclusive.
+    pub(crate) to_ms: i64,
+    /// The sample's value, or the rollup's mean.
+    pub(crate) value: f64,
+    pub(crate) quality_byte: QualityByte,
+    /// Set if the row is a rollup, which cannot be divided.
+    pub(crate) rollup: Option<&'r Rollup>,
+}
+
+/// Returns the steps of a period. A sample holds until the next row or gap.
+pub(crate) fn steps<'r>(
+    rows: &'r Rows,
+    gaps: &'r [Gap],
+    period: Range<i64>,
+) -> impl Iterator<Item = Step<'r>> {
+    let mut gaps = gaps.iter().peekable();
+    let mut rollups = rows.rollups.iter().peekable();
+
+    (0..rows.len()).filter_map(move |row| {
+        let time_ms = rows.time_ms[row];
+        let rollup = rollups.next_if(|(at, _)| **at == row);
+
+        let to_ms = if rollup.is_some() {
+            rows.end(row)
+        } else {
+            let next_ms = rows.time_ms.get(row + 1).copied().unwrap_or(period.end);
+            while gaps.next_if(|gap| gap.to_ms <= time_ms).is_some() {}
+            // A sample inside a gap is valid, but only at its own time.
+            let gap_ms = gaps
+                .peek()
+                .map_or(next_ms, |gap| gap.from_ms.max(time_ms + 1));
+            next_ms.min(gap_ms).min(period.end)
+        };
+
+        (to_ms > period.start).then(|| Step {
+            from_ms: time_ms.max(period.start),
+            to_ms: to_ms.max(time_ms),
+            value: rows.value[row],
+            quality_byte: rows.quality_byte[row],
+            rollup: rollup.map(|(_, rollup)| rollup),
+        })
+    })
+}
+
+impl QueryResult {
+    /// Returns until when the last value of a run can hold: until another unit or type begins, or
+    /// else until `to_ms`.
+    pub fn end_of_run(&self, run: &SampleRun, to_ms: i64) -> i64 {
+        let last_ms = run.rows.time_ms.last();
+        let next = self
+            .runs
+            .partition_point(|other| other.rows.time_ms.first() <= last_ms);
+
+        let next_ms = self.runs.get(next).map(|next| next.rows.time_range().start);
+        next_ms.unwrap_or(to_ms).min(to_ms)
+    }
+}

@@ -1,0 +1,141 @@
+//! Corrections and removals for days whose samples have expired. The oracle covers the other days.
+
+use crate::fixture::{ALL, TestNode, at, import, import_batch, level, record_seconds};
+use crate::held_values_tests::Disks;
+use crate::import::Batch;
+use labkeeper_disk::Folder as _;
+use labkeeper_history::files::{DAY_MS, Tier};
+use labkeeper_history::import::{ImportBatch, RemovalBatch};
+use labkeeper_history::query::QueryContext;
+use labkeeper_history::record::RemovedPeriod;
+use labkeeper_history::removal::RemovalEffect;
+use labkeeper_history::restore::Coverage;
+use labkeeper_history::rows::{Rollup, Rows};
+use labkeeper_history::trend::HOUR_MS;
+use labkeeper_model::NodeId;
+
+const DAY: u64 = 86_400;
+
+/// Returns a node with 20 seconds of recording on the second day.
+fn recorded(disks: &Disks) -> TestNode {
+    let mut node = TestNode::start(&disks.samples, DAY).expect("disk space");
+    let recording = node.record(1, DAY);
+    record_seconds(&mut node, &recording, DAY..DAY + 20);
+    node
+}
+
+fn correct(node: &mut TestNode) {
+    import(node, 3 * DAY, import_batch([(DAY + 5, 600.0)].into_iter()));
+}
+
+fn remove_all(node: &mut TestNode, now: u64) -> RemovalEffect {
+    let period = RemovedPeriod {
+        tag: level().name(),
+        from_ms: 0,
+        to_ms: 3 * DAY_MS,
+    };
+    let plan = node.recorder.plan_removal("cryo", vec![period], usize::MAX);
+    let mut plan = plan.expect("whole hours");
+
+    let batch = RemovalBatch {
+        segment: "cryo".into(),
+        node: (NodeId(1), "lab-a".into()),
+        cause: "removed".into(),
+        days: plan.days,
+        newest: plan.newest,
+    };
+    import(node, now, Batch::Removal(batch));
+    plan.effects.remove(&level().name()).expect("an import")
+}
+
+fn rows(node: &TestNode) -> Rows {
+    let context = QueryContext {
+        now_ms: 50 * DAY_MS,
+        ..QueryContext::default()
+    };
+    let result = node.recorder.query(&level(), 0, 3 * DAY_MS, &context, ALL);
+    let run = result.expect("few rows").runs.pop();
+    run.unwrap_or_default().rows
+}
+
+fn first_quality(node: &TestNode) -> &'static str {
+    rows(node).quality_byte[0].quality().as_str()
+}
+
+#[test]
+fn correction_can_be_taken_back_only_until_its_samples_expire() {
+    for (has_expired, hours_kept, quality) in [(false, 0, "good"), (true, 1, "uncertain:source")] {
+        let disks = Disks::default();
+        let mut node = recorded(&disks);
+        correct(&mut node);
+        disks.compact(&node, 4 * DAY, 400);
+        if has_expired {
+            node = disks.without_samples(40 * DAY);
+            assert_eq!(first_quality(&node), "good");
+        }
+
+        let effect = remove_all(&mut node, 40 * DAY);
+        assert_eq!(effect.corrected_hours.len(), hours_kept);
+        assert_eq!(first_quality(&node), quality);
+    }
+}
+
+#[test]
+fn rollup_is_uncertain_if_only_another_node_could_build_the_correction_into_it() {
+    let short = Disks::default();
+    short.compact(&recorded(&short), 2 * DAY + 4_000, 400);
+    let short = short.without_samples(40 * DAY);
+    assert_eq!(first_quality(&short), "good");
+
+    let long = Disks::default();
+    let mut node = recorded(&long);
+    correct(&mut node);
+    long.compact(&node, 4 * DAY, 400);
+
+    let names = long.hours.names().expect("a list");
+    let name = names.iter().find(|name| name.starts_with("cryo+imported"));
+    let file = long.hours.open(name.expect("rollups")).expect("a file");
+    let mut bytes = vec![0; usize::try_from(file.size().expect("a size")).expect("small")];
+    file.read(&mut bytes, 0).expect("readable");
+
+    let stored = short
+        .recorder
+        .store_file(Tier::Hours, "cryo+imported", 0, bytes);
+    stored.expect("disk space");
+    assert_eq!(first_quality(&short), "uncertain:source");
+}
+
+#[test]
+fn removal_outranks_rollups_that_were_restored_after_the_last_import() {
+    let disks = Disks::default();
+    let mut node = TestNode::start(&disks.samples, 5 * DAY).expect("disk space");
+    disks.compact(&node, 5 * DAY, 400);
+    import(
+        &mut node,
+        5 * DAY,
+        import_batch([(4 * DAY, 1.0)].into_iter()),
+    );
+
+    let restored = ImportBatch {
+        coverage: Some(Coverage {
+            period: DAY_MS..DAY_MS + HOUR_MS,
+            gaps: vec![],
+        }),
+        ..import_batch([(DAY, 7.0)].into_iter())
+    };
+    let rollup = Rollup {
+        min: 6.0,
+        max: 8.0,
+        held_ms: 3.6e6,
+        interval_ms: HOUR_MS,
+        last: None,
+    };
+    let now_ms = at(5 * DAY + 10).1.as_millis();
+    let stored = node
+        .recorder
+        .import_hourly_rollups(restored, vec![rollup], now_ms);
+    stored.expect("disk space");
+
+    assert_eq!(remove_all(&mut node, 5 * DAY + 20).rollups, 1);
+    assert!(rows(&node).is_empty());
+}
