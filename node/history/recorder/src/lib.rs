@@ -37,6 +37,8 @@ mod journal;
 mod missing;
 mod mount;
 mod names;
+#[cfg(test)]
+mod oracle;
 mod overload;
 mod placement;
 mod pull_window;

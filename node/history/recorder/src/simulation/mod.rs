@@ -17,20 +17,26 @@ use world::{Scale, World};
 /// Each of these seeds exercises a different rule.
 const SEEDS: [u64; 6] = [0, 4, 7, 16, 46, 50];
 
+fn number(text: &str) -> u64 {
+    text.parse().expect("a number")
+}
+
+/// Returns the seeds that `LABKEEPER_SEEDS` selects, or else the usual ones.
+pub(crate) fn seeds(usual: impl IntoIterator<Item = u64>) -> Vec<u64> {
+    let Ok(text) = std::env::var("LABKEEPER_SEEDS") else {
+        return usual.into_iter().collect();
+    };
+
+    let (from, to) = text.split_once("..").expect("FROM..TO");
+    (number(from)..number(to)).collect()
+}
+
 #[test]
 fn every_node_returns_the_true_history_after_random_faults() {
-    let number = |text: &str| text.parse::<u64>().expect("a number");
-    let range = |text: String| {
-        text.split_once("..")
-            .map(|(from, to)| number(from)..number(to))
-            .expect("FROM..TO")
-    };
     let scale = std::env::var("LABKEEPER_RATE")
         .map_or(Scale::SMALL, |rate| Scale::with_rate(number(&rate)));
     let mut failures = vec![];
-    for seed in
-        std::env::var("LABKEEPER_SEEDS").map_or(SEEDS.to_vec(), |text| range(text).collect())
-    {
+    for seed in seeds(SEEDS) {
         let mut world = World::new(seed, scale);
         match world.run().and_then(|()| check_history(&world)) {
             Ok(samples) => println!(

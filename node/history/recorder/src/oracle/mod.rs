@@ -1,0 +1,34 @@
+//! Compares the history's answers with a reference, in random weeks of virtual time.
+//!
+//! The reference is a plain list of samples, and shares no code with the history. `LABKEEPER_SEEDS`
+//! selects the seeds, as FROM..TO.
+
+mod questions;
+mod reference;
+mod sink;
+mod week;
+
+use crate::simulation::seeds;
+use rand::SeedableRng as _;
+use rand::rngs::StdRng;
+
+#[test]
+fn answers_agree_with_the_reference() {
+    let failures: Vec<String> = seeds(0..3)
+        .into_iter()
+        .filter_map(first_difference)
+        .collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+}
+
+/// Returns the first wrong answer of a week, with the events before it.
+fn first_difference(seed: u64) -> Option<String> {
+    let mut week = week::Week::new(StdRng::seed_from_u64(seed));
+    while week.advance() {
+        if let Err(difference) = questions::ask(&mut week) {
+            let events = week.events.join("\n");
+            return Some(format!("seed {seed}: {difference}\n{events}"));
+        }
+    }
+    None
+}

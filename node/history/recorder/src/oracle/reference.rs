@@ -1,0 +1,82 @@
+//! The meaning of one tag's history. Time is counted in slots, and all events are at their starts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+pub(super) const SLOT_MS: i64 = 60_000;
+
+/// A number with its unit. A bad reading has no number.
+pub(super) type Reading = (Option<f64>, &'static str);
+
+#[derive(Default)]
+pub(super) struct Reference {
+    pub(super) recorded: BTreeMap<i64, Reading>,
+    pub(super) recorded_slots: BTreeSet<i64>,
+    pub(super) imported: BTreeMap<i64, Reading>,
+    pub(super) imported_slots: BTreeSet<i64>,
+    /// The slot of the last imported sample under each name, unless the node has restarted since.
+    pub(super) last_import: BTreeMap<&'static str, i64>,
+    /// The last sample that was ever stored for each slot. A sink keeps these.
+    pub(super) sent: BTreeMap<i64, Reading>,
+}
+
+/// What the history has for one slot.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Slot {
+    /// The sample at its start.
+    pub(super) sample: Option<Reading>,
+    /// The value that holds during it.
+    pub(super) held: Option<Reading>,
+}
+
+impl Reference {
+    pub(super) fn import(&mut self, name: &'static str, slot: i64, reading: Reading, hold: i64) {
+        if let Some(last) = self
+            .last_import
+            .insert(name, slot)
+            .filter(|last| slot - last <= hold)
+        {
+            self.imported_slots.extend(last..slot);
+        }
+        self.imported.insert(slot, reading);
+        self.sent.insert(slot, reading);
+    }
+
+    /// Takes back imports. Returns the number of their samples.
+    pub(super) fn remove(&mut self, mut period: Range<i64>) -> usize {
+        while self.imported_slots.contains(&period.end) && !self.imported.contains_key(&period.end)
+        {
+            period.end += 1;
+        }
+
+        self.imported_slots.retain(|slot| !period.contains(slot));
+        self.imported.extract_if(period, |_, _| true).count()
+    }
+
+    /// Returns the slots before `end`.
+    pub(super) fn slots(&self, end: i64) -> Vec<Slot> {
+        let mut held = None;
+        let mut is_held_by_import = false;
+
+        let next_slot = |slot: i64| {
+            let is_imported = self.imported_slots.contains(&slot);
+            let counts =
+                |(number, _): &Reading| number.is_some() || !(is_held_by_import && is_imported);
+            let recorded = self.recorded.get(&slot).copied().filter(counts);
+            let imported = self.imported.get(&slot).copied();
+
+            let sample = imported.or(recorded);
+            if sample.is_some() {
+                held = sample;
+                is_held_by_import = imported.is_some();
+            }
+
+            is_held_by_import &= is_imported;
+            if !is_imported && !self.recorded_slots.contains(&slot) {
+                held = None;
+            }
+            Slot { sample, held }
+        };
+        (0..end).map(next_slot).collect()
+    }
+}
