@@ -239,9 +239,7 @@ def test_wide_holds_values_but_not_across_gaps_or_bad_samples():
         for row, cell in zip(frame.index.as_unit("ms").astype("int64"), frame[TAG], strict=True):
             last = max((time for time in times if time <= row), default=None)
             is_good = last is not None and qualities[times.index(last)] == GOOD
-            is_held = is_good and not any(
-                a <= row and last < b and last != row for a, b in gaps
-            )
+            is_held = is_good and not any(a <= row and last < b and last != row for a, b in gaps)
             assert cell == last if is_held else np.isnan(cell), (seed, row)
 
 
