@@ -237,6 +237,20 @@ impl Admin {
         expect_same_text(&expected(self.data.release, file)?, &current, file)
     }
 
+    /// Like [`Self::check_text`], for a result that this version has corrected. `correct` converts
+    /// each recorded line.
+    pub(crate) async fn check_corrected_text(
+        &self,
+        line: &str,
+        file: &str,
+        correct: impl Fn(&str) -> &str,
+    ) -> anyhow::Result<()> {
+        let current = self.run(line).await?.with_code(0)?.out;
+        let recorded = expected(self.data.release, file)?;
+        let lines: Vec<&str> = recorded.lines().map(correct).collect();
+        expect_same_text(&(lines.join("\n") + "\n"), &current, file)
+    }
+
     /// Fails unless a download of the run has the same bytes as `file` in `expected/`.
     pub(crate) async fn check_download(&self, run: &str, file: &str) -> anyhow::Result<()> {
         let dir = tempfile::tempdir()?;
