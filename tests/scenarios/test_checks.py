@@ -37,6 +37,8 @@ watched = ramp.configure("devices.d.tags.main", alarms=[{"name": "off", "type": 
 spared = Story(ramp=2, ramp_interval="8s").set(1, 32)
 quick_off = ramp.configure("devices.d.tags.main", safe_ramp="immediate").set(5, 0)
 blind_ramp = ramp.blind(4.6, 20)
+FAST_READBACK = {"readback": "position", "timeout": "4s"}
+SLOW_READBACK = {"readback": "position", "timeout": "1m"}
 
 magnet = tripped.configure("devices.d.tags.main", safe_ramp=5)
 falling = magnet.takes(10.5, 45, 40, 35, 30, 25, 20)
@@ -69,6 +71,11 @@ PAIRS = [
     ("step_size", discharged, magnet.takes(10.1, 0)),
     ("step_size", quick_off.takes(5.5, 0), ramp.set(5, 0).takes(5.5, 0)),
     ("step_needs_reading", blind_ramp.takes(21.5, 10), blind_ramp.takes(8.5, 10)),
+    (
+        "step_needs_reading",
+        blind_ramp.configure("devices.d.tags.main", verify=FAST_READBACK).takes(8.5, 10),
+        blind_ramp.configure("devices.d.tags.main", verify=SLOW_READBACK).takes(8.5, 10),
+    ),
     ("ramp_keeps_interval", spared.takes(9.5, 16, 32, every_s=8), spared.takes(4.5, 2, 4, 6)),
     (
         "safe_setpoint_arrives",

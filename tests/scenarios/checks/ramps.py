@@ -84,13 +84,19 @@ def ramp_keeps_interval(evidence: Evidence) -> Iterator[Verdict]:
 
 
 def step_needs_reading(evidence: Evidence) -> Iterator[Verdict]:
-    """No ramp steps while its output has no value."""
+    """No ramp steps while neither its output nor the output's position has a value."""
     for output in evidence.outputs.values():
         if not evidence.entries(output.name, [Logged.UNREADABLE]):
             continue
 
         for write in _steps(evidence, output):
-            recent = evidence.entries(output.name, ANSWERED_READS, end=write.time)[-READINGS_MIN:]
+            recent = [
+                reading
+                for name in {output.name, output.position}
+                for reading in evidence.entries(name, ANSWERED_READS, end=write.time)[
+                    -READINGS_MIN:
+                ]
+            ]
             holds = any(reading.kind == Logged.READ for reading in recent)
             yield Verdict(write.time, holds, f"{output.name} = {write.value:g} follows a reading")
 

@@ -12,6 +12,8 @@ EPSILON = 0.001
 STEP_INTERVAL_S = 1
 # A ramp may catch up one late step.
 STEPS_AT_ONCE_MAX = 2
+# A readback with a longer timeout is not the position of its output.
+POSITION_TIMEOUT_S_MAX = 10
 
 
 def is_same(one: float, other: float | None) -> bool:
@@ -82,6 +84,13 @@ class Output:
     @property
     def readback(self) -> str:
         return self.keys.get("verify", {}).get("readback", self.name)
+
+    @property
+    def position(self) -> str:
+        """The tag that shows where the output is."""
+        timeout_s = seconds(self.keys.get("verify", {}).get("timeout", "0s"))
+        default = self.readback if timeout_s <= POSITION_TIMEOUT_S_MAX else self.name
+        return str(self.keys.get("position", default))
 
     @property
     def tolerance(self) -> float:
