@@ -95,15 +95,7 @@ impl QueryResult {
 /// Sorts the rows, and keeps only the last of those before `from_ms`.
 fn sort_from(run: &mut SampleRun, from_ms: i64) {
     run.rows.sort_and_dedup();
-    if let Some(last_ms) = run
-        .rows
-        .time_ms
-        .iter()
-        .copied()
-        .rfind(|time_ms| *time_ms < from_ms)
-    {
-        run.rows.remove_ranges(&[(i64::MIN, last_ms - 1)]);
-    }
+    run.rows.keep_from(from_ms);
 }
 
 fn convert(run: &mut SampleRun, factor: f64, unit: &str, kind: &str) {

@@ -188,6 +188,15 @@ impl Rows {
         }
     }
 
+    /// Removes the rows before `from_ms`, except for the last of them.
+    pub fn keep_from(&mut self, from_ms: i64) {
+        let earlier = self.time_ms.partition_point(|time_ms| *time_ms < from_ms);
+        if earlier > 1 {
+            let all = std::mem::take(self);
+            self.extend(&all, earlier - 1..all.len());
+        }
+    }
+
     /// Removes the rows with `from < time <= to` for each of the given ranges.
     pub fn remove_ranges(&mut self, ranges: &[(i64, i64)]) {
         let is_removed = |time: i64| ranges.iter().any(|(from, to)| *from < time && time <= *to);

@@ -2,10 +2,11 @@
 
 use crate::origins::OriginsReader;
 use crate::read::{Cursor, HistoryFile};
-use labkeeper_history::files::DAY_MS;
+use labkeeper_history::files::{DAY_MS, day_of};
 use labkeeper_history::footer::{FooterTable, TagRows};
 use labkeeper_history::query::{ChunkInfo, TagPart, TagPiece};
 use labkeeper_history::span::ChunkSpan;
+use labkeeper_history::trend::HOUR_MS;
 use std::borrow::Cow;
 use std::io;
 use std::iter::Peekable;
@@ -117,13 +118,24 @@ impl<'r> TagScanner<'r> {
             .map(chunk_info)
             .collect();
 
+        let is_partial = self.chunks.len() < self.selected.len();
+        let since_ms = if is_partial && self.reader.is_hourly() {
+            // The last rollup before the range may be of a day that is read as samples. The value at
+            // that day's start is in the last rollup of the day before.
+            day_of(from_ms)
+                .saturating_mul(DAY_MS)
+                .saturating_sub(HOUR_MS)
+        } else {
+            from_ms
+        };
+
         let mut pieces = vec![];
         for TagRows {
             unit, kind, rows, ..
         } in lines
         {
-            let mut samples = self.cursor.rows(rows.clone(), from_ms, to_ms)?;
-            if self.chunks.len() < self.selected.len() {
+            let mut samples = self.cursor.rows(rows.clone(), since_ms, to_ms)?;
+            if is_partial {
                 let origins = self
                     .origins
                     .take()

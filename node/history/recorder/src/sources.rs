@@ -233,11 +233,21 @@ impl<'f> SourceScan<'f> {
             removals.apply(part, &[]);
         }
 
+        // A file's last row before the range may have been removed, and an earlier one then counts.
+        let since_ms = if removals.is_empty() {
+            from_ms
+        } else {
+            i64::MIN
+        };
+
         let mut corrupt = vec![];
         for (number, (tier, file_name, file)) in self.files.iter_mut().enumerate() {
-            match file.read_tag(name, from_ms, to_ms) {
+            match file.read_tag(name, since_ms, to_ms) {
                 Ok(mut part) => {
                     removals.apply(&mut part, file.file_chunks());
+                    for piece in &mut part.pieces {
+                        piece.rows.to_mut().keep_from(from_ms);
+                    }
                     *rows_left = rows_left
                         .checked_sub(part.pieces.iter().map(|piece| piece.rows.len()).sum())?;
                     parts.push(part);
