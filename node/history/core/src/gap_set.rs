@@ -3,11 +3,15 @@
 
 use crate::gap::{Gap, GapDetail, GapReason, normalize_gaps};
 use crate::query::ChunkInfo;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// Gaps without overlap, by their start.
-pub(crate) struct GapSet(BTreeMap<i64, Gap>);
+pub(crate) struct GapSet {
+    /// Gaps without overlap, by their start.
+    by_start: BTreeMap<i64, Gap>,
+    /// The times of the imports that consist of one sample, and so shorten no gap.
+    instants_ms: BTreeSet<i64>,
+}
 
 impl GapSet {
     /// Where two gaps overlap, the one that starts earlier keeps its reason.
@@ -21,7 +25,10 @@ impl GapSet {
                 by_start.insert(gap.from_ms, gap);
             }
         }
-        Self(by_start)
+        Self {
+            by_start,
+            instants_ms: BTreeSet::new(),
+        }
     }
 
     /// Returns one gap that spans all time.
@@ -36,16 +43,35 @@ impl GapSet {
 
     /// Returns the gaps that reach into a period, latest first.
     pub(crate) fn within(&self, period: Range<i64>) -> impl Iterator<Item = &Gap> {
-        let earlier = self.0.range(..period.end).rev().map(|(_, gap)| gap);
+        let earlier = self.by_start.range(..period.end).rev().map(|(_, gap)| gap);
         earlier.take_while(move |gap| gap.to_ms > period.start)
+    }
+
+    /// Returns the times of those gaps. Gaps without a sample between them are joined.
+    pub(crate) fn periods_within(&self, period: Range<i64>) -> Vec<Range<i64>> {
+        let mut periods: Vec<Range<i64>> = vec![];
+        for gap in self.within(period.start.saturating_sub(1)..period.end) {
+            let is_joined = |later: &&mut Range<i64>| {
+                later.start == gap.to_ms && !self.instants_ms.contains(&gap.to_ms)
+            };
+            match periods.last_mut().filter(is_joined) {
+                Some(later) => later.start = gap.from_ms,
+                None => periods.push(gap.from_ms..gap.to_ms),
+            }
+        }
+        periods
     }
 
     /// Removes the time that an imported chunk covers. The chunk's own gaps stay open. They take the
     /// imported reason if the existing one is only `Expired` or `Lost`.
     pub(crate) fn fill(&mut self, chunk: &ChunkInfo<'_>) {
+        if chunk.from_ms == chunk.to_ms && chunk.pauses().next().is_none() {
+            self.instants_ms.insert(chunk.from_ms);
+        }
+
         let covered: Vec<Gap> = self.within(chunk.from_ms..chunk.to_ms).cloned().collect();
         for gap in covered {
-            self.0.remove(&gap.from_ms);
+            self.by_start.remove(&gap.from_ms);
             self.insert_part(&gap, i64::MIN..chunk.from_ms);
             self.insert_part(&gap, chunk.to_ms..i64::MAX);
 
@@ -71,13 +97,13 @@ impl GapSet {
             ..gap.clone()
         };
         if part.from_ms < part.to_ms {
-            self.0.insert(part.from_ms, part);
+            self.by_start.insert(part.from_ms, part);
         }
     }
 
     /// Returns the gaps, sorted by time.
     pub(crate) fn into_vec(self) -> Vec<Gap> {
-        self.0.into_values().collect()
+        self.by_start.into_values().collect()
     }
 }
 

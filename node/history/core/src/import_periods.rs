@@ -158,12 +158,10 @@ pub(crate) struct DeclaredPeriods(BTreeMap<u32, Vec<Range<i64>>>);
 
 impl DeclaredPeriods {
     pub(crate) fn add(&mut self, periods: &[TagPeriod]) {
-        for period in periods
-            .iter()
-            .filter(|period| period.from_ms < period.to_ms)
-        {
+        for period in periods {
             let of_tag = self.0.entry(period.tag).or_default();
             match of_tag.last_mut() {
+                _ if period.from_ms >= period.to_ms => {}
                 Some(last) if period.from_ms <= last.end => last.end = last.end.max(period.to_ms),
                 _ => of_tag.push(period.from_ms..period.to_ms),
             }
@@ -176,9 +174,11 @@ impl DeclaredPeriods {
         for header in tags {
             let declared = self.0.get(&header.number).into_iter().flatten().cloned();
             let mut from_ms = chunk.start;
+            // A chunk of one instant has no time left over, but only some tags have a sample in it.
+            let is_absent = !self.0.contains_key(&header.number);
 
             for period in declared.chain(std::iter::once(chunk.end..chunk.end)) {
-                if from_ms < period.start {
+                if from_ms < period.start || is_absent {
                     gaps.push(Loss {
                         from_ms,
                         to_ms: period.start,

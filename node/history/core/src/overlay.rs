@@ -147,10 +147,9 @@ fn overlapping_hours(chunk: &ChunkInfo<'_>, gaps: &GapSet) -> Vec<i64> {
     // A chunk includes its last millisecond, so a gap starts after it. Its start can be the end of
     // the previous chunk, unless it has only that one sample.
     let period = (chunk.from_ms + 1).min(chunk.to_ms)..chunk.to_ms + 1;
-    let gaps = gaps
-        .within(period.clone())
-        .map(|gap| gap.from_ms + 1..gap.to_ms);
-    hours_outside_gaps(period, gaps.chain(chunk.pauses()))
+    let without_data = gaps.periods_within(period.clone());
+    let without_data = without_data.iter().map(|gap| gap.start + 1..gap.end);
+    hours_outside_gaps(period, without_data.chain(chunk.pauses()))
 }
 
 /// Splits runs that are interleaved, so that each ends before the next one begins. Of two samples
