@@ -17,6 +17,7 @@ pub mod remove;
 mod route;
 mod route_follow;
 pub(crate) mod series_filter;
+mod threads;
 mod unconfigured;
 
 use crate::error::ApiError;

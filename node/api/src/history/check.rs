@@ -2,6 +2,7 @@
 //! readable.
 
 use crate::error::ApiError;
+use crate::history::threads::on_thread;
 use crate::history::{History, OPEN_TIMEOUT};
 use labkeeper_field::telemetry::history_sync::positions_from_wire;
 use labkeeper_history::StreamId;
@@ -91,14 +92,9 @@ impl History {
                 vec![]
             };
             for (tier, name) in files {
-                let Ok(thread_permit) = history.threads.clone().acquire_owned().await else {
-                    return;
-                };
-
                 let recorder = history.recorder.clone();
                 let file = name.clone();
-                let checked = spawn_blocking(move || {
-                    let _thread = thread_permit;
+                let checked = on_thread(&history.threads, move || {
                     // An unreadable file is not searched for gaps.
                     recorder.verify_file(tier, &file).and_then(|is_intact| {
                         if is_intact {

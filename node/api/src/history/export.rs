@@ -4,12 +4,14 @@
 use crate::error::ApiError;
 use crate::history::History;
 use crate::history::forward::{relay_stream, send_or_abort};
+use crate::history::threads::on_thread;
 use labkeeper_history::files::{DAY_MS, FileName, day_of};
+use labkeeper_history::query::QueryContext;
 use labkeeper_history::series::Series;
-use labkeeper_host::task::{spawn, spawn_blocking};
+use labkeeper_host::task::spawn;
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
-use labkeeper_recorder::QueriedTag;
+use labkeeper_recorder::{ExportedDays, QueriedTag};
 use std::io;
 use tokio::sync::mpsc;
 
@@ -172,59 +174,80 @@ impl History {
             .unwrap_or(i64::MAX),
         );
 
-        for day in first_day..=day_of(to_ms - 1) {
-            let span = (from_ms.max(day * DAY_MS), to_ms.min((day + 1) * DAY_MS));
-            let mut remaining = queries.clone();
-            let mut file_number = 1;
+        let mut day = first_day;
+        while day <= day_of(to_ms - 1) {
+            let days = self.recorder.days_to_export(&queries, day);
+            let span = (from_ms.max(day * DAY_MS), to_ms.min(days.end * DAY_MS));
+
+            let mut remaining = &queries[..];
+            let mut number = 1;
             while !remaining.is_empty() {
-                let thread_permit = self.threads.clone().acquire_owned().await.ok()?;
-                let recorder = self.recorder.clone();
-                let context = context.clone();
-                let batch = remaining.clone();
-                let is_first = day == first_day;
-                let result = spawn_blocking(move || {
-                    let result = recorder.export(&batch, span, is_first, &context);
-                    drop(thread_permit);
-                    result
-                });
+                let exported = self.export_days(remaining, span, day == first_day, &context);
+                let exported = match exported.await {
+                    Ok(exported) => exported,
+                    Err(error) => {
+                        let _ = out.send(Err(error)).await;
+                        return None;
+                    }
+                };
 
-                let (file, exported, lacks_records) =
-                    match result.await.map_err(io::Error::other).flatten() {
-                        Ok(result) => result,
-                        Err(error) => {
-                            let code = if error.kind() == io::ErrorKind::FileTooLarge {
-                                ErrorCode::TooLarge
-                            } else {
-                                ErrorCode::Internal
-                            };
-                            let _ = out.send(Err(ApiError::new(code, error.to_string()))).await;
-                            return None;
-                        }
+                is_partial |= exported.lacks_records;
+                remaining = &remaining[exported.tag_count..];
+
+                for (day, file) in exported.files {
+                    let name = FileName {
+                        segment: segment.clone(),
+                        day,
+                        number,
                     };
-
-                is_partial |= lacks_records;
-                remaining.drain(..exported);
-
-                let name = FileName {
-                    segment: segment.clone(),
-                    day,
-                    number: file_number,
+                    summary.last_file = name.to_string();
+                    send_file(&summary.last_file, &file, out).await?;
                 }
-                .to_string();
-                for chunk in file.unwrap_or_default().chunks(CHUNK_BYTES) {
-                    let chunk = v1::ExportHistoryResponse {
-                        file: name.clone(),
-                        data: chunk.to_vec(),
-                        warning: String::new(),
-                    };
-                    summary.last_file.clone_from(&name);
-                    send_or_abort(out, Ok(chunk)).await.then_some(())?;
-                }
-                file_number += 1;
+                number += 1;
             }
+            day = days.end;
         }
 
         summary.incomplete.extend(is_partial.then_some(segment));
         Some(())
     }
+
+    async fn export_days(
+        &self,
+        tags: &[QueriedTag],
+        span: (i64, i64),
+        with_value_before: bool,
+        context: &QueryContext,
+    ) -> Result<ExportedDays, ApiError> {
+        let recorder = self.recorder.clone();
+        let tags = tags.to_vec();
+        let context = context.clone();
+        let export = move || recorder.export(&tags, span, with_value_before, &context);
+
+        on_thread(&self.threads, export).await?.map_err(|error| {
+            let code = if error.kind() == io::ErrorKind::FileTooLarge {
+                ErrorCode::TooLarge
+            } else {
+                ErrorCode::Internal
+            };
+            ApiError::new(code, error.to_string())
+        })
+    }
+}
+
+/// Sends a file in chunks. Returns `None` if the client has stopped reading.
+async fn send_file(
+    name: &str,
+    file: &[u8],
+    out: &mpsc::Sender<Result<v1::ExportHistoryResponse, ApiError>>,
+) -> Option<()> {
+    for data in file.chunks(CHUNK_BYTES) {
+        let chunk = v1::ExportHistoryResponse {
+            file: name.to_owned(),
+            data: data.to_vec(),
+            warning: String::new(),
+        };
+        send_or_abort(out, Ok(chunk)).await.then_some(())?;
+    }
+    Some(())
 }

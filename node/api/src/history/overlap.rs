@@ -1,13 +1,13 @@
 //! Finds the measurements that an import replaces, leaves out what it must not replace, and refuses
 //! an import that would hide samples.
 
+use super::threads::on_thread;
 use super::{History, OPEN_TIMEOUT, ROWS_MAX, internal_error, too_many_samples};
 use crate::error::ApiError;
 use labkeeper_history::csv::format_time;
 use labkeeper_history::import::ImportBatch;
 use labkeeper_history::rows::Rollup;
 use labkeeper_history::series::Series;
-use labkeeper_host::task::spawn_blocking;
 use labkeeper_model::ErrorCode;
 use labkeeper_recorder::{CompareError, ImportComparison, Keep, Overlap};
 use std::collections::{BTreeMap, BTreeSet};
@@ -87,16 +87,9 @@ impl History {
         let _ = timeout(OPEN_TIMEOUT, self.recorder.wait_until_opened()).await;
 
         self.check_import_target(&batch.segment)?;
-        let thread_permit = self
-            .threads
-            .clone()
-            .acquire_owned()
-            .await
-            .map_err(internal_error)?;
 
         let history = self.clone();
         let compare = move || -> Result<ComparedBatch, ApiError> {
-            let _thread = thread_permit;
             let mut tags = vec![];
             for header in &batch.tags {
                 tags.push(
@@ -163,7 +156,7 @@ impl History {
             })
         };
 
-        spawn_blocking(compare).await.map_err(internal_error)?
+        on_thread(&self.threads, compare).await?
     }
 }
 

@@ -8,14 +8,14 @@
 //! The thread permit is released between pieces, so that a query over years does not block other
 //! queries.
 
-use super::{ROWS_MAX, internal_error, too_many_samples};
+use super::threads::on_thread;
+use super::{ROWS_MAX, too_many_samples};
 use crate::error::ApiError;
 use labkeeper_history::files::DAY_MS;
 use labkeeper_history::gap::normalize_gaps;
 use labkeeper_history::query::{QueryContext, QueryResult};
 use labkeeper_history::statistics::Statistics;
 use labkeeper_history::trend;
-use labkeeper_host::task::spawn_blocking;
 use labkeeper_recorder::{QueriedTag, QueryOptions, Recorder, TooManyRows};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
@@ -110,18 +110,11 @@ impl PiecewiseReader {
             }
             .min(to_ms);
 
-            let thread_permit = self
-                .threads
-                .clone()
-                .acquire_owned()
-                .await
-                .map_err(internal_error)?;
             let recorder = self.recorder.clone();
             let query = [query.clone()];
             let context = context.clone();
 
-            let piece = spawn_blocking(move || {
-                let _thread = thread_permit;
+            let piece = on_thread(&self.threads, move || {
                 recorder.query_with_former_names(
                     &query,
                     (at_ms, until_ms),
@@ -131,7 +124,7 @@ impl PiecewiseReader {
                 )
             });
 
-            match piece.await.map_err(internal_error)? {
+            match piece.await? {
                 Ok(pieces) => {
                     for piece in pieces {
                         append(piece, until_ms);

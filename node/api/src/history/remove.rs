@@ -3,7 +3,8 @@
 use super::ingest::{AHEAD_MS_MAX, access_target, not_written};
 use super::overlap::{name_some, read_error};
 use super::series_filter::SeriesFilter;
-use super::{History, OPEN_TIMEOUT, ROWS_MAX, internal_error};
+use super::threads::on_thread;
+use super::{History, OPEN_TIMEOUT, ROWS_MAX};
 use crate::auth::caller;
 use crate::commit::audit_call;
 use crate::error::ApiError;
@@ -13,7 +14,6 @@ use labkeeper_history::import::RemovalBatch;
 use labkeeper_history::record::RemovedPeriod;
 use labkeeper_history::series::Series;
 use labkeeper_host::clock;
-use labkeeper_host::task::spawn_blocking;
 use labkeeper_machine::{FeatureLevel, Machine};
 use labkeeper_model::ErrorCode;
 use labkeeper_model::access::{AccessTarget, Permission};
@@ -212,33 +212,24 @@ impl History {
         periods: Vec<RemovedPeriod>,
     ) -> Result<RemovalPlan, ApiError> {
         self.check_import_target(segment)?;
-        let thread_permit = self
-            .threads
-            .clone()
-            .acquire_owned()
-            .await
-            .map_err(internal_error)?;
 
         let recorder = self.recorder.clone();
         let name = segment.to_owned();
-        let plan = spawn_blocking(move || {
-            let _thread = thread_permit;
+        let plan = on_thread(&self.threads, move || {
             recorder.plan_removal(&name, periods, ROWS_MAX)
         });
 
-        plan.await
-            .map_err(internal_error)?
-            .map_err(|error| match error {
-                RemovalError::Read(error) => read_error(error),
-                RemovalError::PartOfHour { tag, hour } => {
-                    let [from, to] = [hour.start, hour.end].map(format_time);
-                    let problem = format!(
-                        "{segment}/{tag}: only a rollup remains of the hour from {from} to {to}"
-                    );
-                    let remedy = "remove a period that has all of this hour, or none of it";
-                    ApiError::new(ErrorCode::BadRequest, format!("{problem}; {remedy}"))
-                }
-            })
+        plan.await?.map_err(|error| match error {
+            RemovalError::Read(error) => read_error(error),
+            RemovalError::PartOfHour { tag, hour } => {
+                let [from, to] = [hour.start, hour.end].map(format_time);
+                let problem = format!(
+                    "{segment}/{tag}: only a rollup remains of the hour from {from} to {to}"
+                );
+                let remedy = "remove a period that has all of this hour, or none of it";
+                ApiError::new(ErrorCode::BadRequest, format!("{problem}; {remedy}"))
+            }
+        })
     }
 }
 

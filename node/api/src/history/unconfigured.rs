@@ -3,12 +3,12 @@
 //!
 //! Their names exist only in the history.
 
+use super::threads::on_thread;
 use super::{History, internal_error};
 use crate::error::ApiError;
 use crate::history::series_filter::SeriesFilter;
 use labkeeper_history::files::day_of;
 use labkeeper_history::series::{Series, split_setpoint_suffix};
-use labkeeper_host::task::spawn_blocking;
 use labkeeper_model::{Selector, TagPath};
 
 impl History {
@@ -38,21 +38,11 @@ impl History {
     ) -> Result<Vec<Series>, ApiError> {
         let filter = SeriesFilter::parse(texts)?;
         let recorder = self.recorder.clone();
-        let thread_permit = self
-            .threads
-            .clone()
-            .acquire_owned()
-            .await
-            .map_err(internal_error)?;
 
-        let names = spawn_blocking(move || {
-            let _thread = thread_permit;
+        let names = on_thread(&self.threads, move || {
             recorder.series_names(day_of(from_ms))
         });
-        let names = names
-            .await
-            .map_err(internal_error)?
-            .map_err(internal_error)?;
+        let names = names.await?.map_err(internal_error)?;
 
         let site = self.tags.cluster.read(|machine| machine.site().clone());
         let is_former = |series: &Series| {

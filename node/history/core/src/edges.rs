@@ -7,7 +7,8 @@
 //!   result          . . .[───────][───────][──]
 //! ```
 
-use crate::query::{QueryResult, SampleRun};
+use crate::gap::normalize_gaps;
+use crate::query::{QueryResult, SampleRun, trim_runs};
 use crate::rows::Rows;
 use crate::trend::roll_up;
 use std::ops::Range;
@@ -30,6 +31,29 @@ impl QueryResult {
             let latest = rows.rollups.range(..earlier).next_back();
             latest.is_some_and(|(row, _)| rows.end(*row) > period.start)
         })
+    }
+
+    /// Returns the result for a part of the queried period.
+    pub fn part(&self, period: &Range<i64>) -> Self {
+        let mut runs = vec![];
+        for SampleRun { unit, kind, rows } in &self.runs {
+            let first_row_from =
+                |time_ms: i64| rows.time_ms.partition_point(|row_ms| *row_ms < time_ms);
+            let with_value_before =
+                first_row_from(period.start).saturating_sub(1)..first_row_from(period.end);
+
+            let mut part = Rows::default();
+            part.extend(rows, with_value_before);
+            runs.push(SampleRun {
+                unit: unit.clone(),
+                kind: kind.clone(),
+                rows: part,
+            });
+        }
+
+        trim_runs(&mut runs, period.start, &self.gaps);
+        let gaps = normalize_gaps(self.gaps.clone(), period.start, period.end);
+        Self { runs, gaps }
     }
 
     /// Replaces the rows before `until_ms` by samples. The last of them may hold beyond that time.

@@ -155,7 +155,8 @@ impl Chunk {
         self.flushed_until > 0
     }
 
-    pub(crate) const fn needs_flush(&self) -> bool {
+    /// Returns whether the chunk has records that are in no file.
+    pub const fn needs_flush(&self) -> bool {
         self.flushed_until < self.span.next
     }
 

@@ -306,23 +306,7 @@ fn assemble(
     let all_parts: Vec<&TagPart<'_>> = parts.iter().chain(&imported).collect();
     continue_rollups(&all_parts, &mut runs, &gaps, to_ms);
 
-    // Only the last run that has begun by the start can have the value at that time.
-    let has_begun = |run: &SampleRun| {
-        run.rows
-            .time_ms
-            .first()
-            .is_some_and(|first| *first <= from_ms)
-    };
-    let begun = runs.iter().rposition(has_begun).unwrap_or(0);
-    let ended = runs[..begun]
-        .iter()
-        .take_while(|run| run.rows.time_range().end <= from_ms)
-        .count();
-    runs.drain(..ended);
-
-    runs.iter_mut()
-        .for_each(|run| trim_start(&mut run.rows, from_ms, &gaps));
-    runs.retain(|run| !run.rows.is_empty());
+    trim_runs(&mut runs, from_ms, &gaps);
     if is_setpoint {
         runs.iter_mut()
             .for_each(|run| remove_repetitions(&mut run.rows, &gaps));
@@ -471,6 +455,28 @@ fn trailing_gap(last: Option<(&ChunkSpan, i64)>, context: &QueryContext) -> Opti
             GapDetail::AtNode(peer_ahead.map_or(&context.owner, |(_, node)| node).clone()),
         ),
     }
+}
+
+/// Removes all rows before `from_ms`, except for the one that has the value at that time.
+pub(crate) fn trim_runs(runs: &mut Vec<SampleRun>, from_ms: i64, gaps: &[Gap]) {
+    // Only the last run that has begun by the start can have the value at that time.
+    let has_begun = |run: &SampleRun| {
+        run.rows
+            .time_ms
+            .first()
+            .is_some_and(|first| *first <= from_ms)
+    };
+    let begun = runs.iter().rposition(has_begun).unwrap_or(0);
+    let ended = runs[..begun]
+        .iter()
+        .take_while(|run| run.rows.time_range().end <= from_ms)
+        .count();
+    runs.drain(..ended);
+
+    for run in runs.iter_mut() {
+        trim_start(&mut run.rows, from_ms, gaps);
+    }
+    runs.retain(|run| !run.rows.is_empty());
 }
 
 /// Removes the rows before `from_ms`, but keeps the last of them if its value was still in effect

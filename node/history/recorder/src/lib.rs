@@ -63,6 +63,7 @@ mod writer;
 
 pub use check::StorageUsage;
 pub use compactor::Retention;
+pub use export::ExportedDays;
 pub use follow::{FollowBatch, SeriesInfo, TimedValue};
 pub use former_names::{PreviousName, QueriedTag};
 pub use import_overlap::{CompareError, ImportComparison, Keep, Overlap};

@@ -9,12 +9,16 @@ mod sink;
 mod week;
 
 use crate::simulation::seeds;
-use rand::SeedableRng as _;
 use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+
+/// Questions take most of the time, and a wrong answer usually lasts for several events. More weeks
+/// therefore find more faults than more questions in each.
+const QUESTIONS_PER_EVENT: f64 = 0.3;
 
 #[test]
 fn answers_agree_with_the_reference() {
-    let failures: Vec<String> = seeds(0..3)
+    let failures: Vec<String> = seeds(0..7)
         .into_iter()
         .filter_map(first_difference)
         .collect();
@@ -25,6 +29,9 @@ fn answers_agree_with_the_reference() {
 fn first_difference(seed: u64) -> Option<String> {
     let mut week = week::Week::new(StdRng::seed_from_u64(seed));
     while week.advance() {
+        if !week.random.random_bool(QUESTIONS_PER_EVENT) {
+            continue;
+        }
         if let Err(difference) = questions::ask(&mut week) {
             let events = week.events.join("\n");
             return Some(format!("seed {seed}: {difference}\n{events}"));

@@ -1,7 +1,7 @@
 //! Asks the node and the reference the same random questions.
 
 use super::reference::{SLOT_MS, Slot};
-use super::week::{DAY, HOUR, TAGS, Week};
+use super::week::{DAY, HOUR, START, TAGS, Week};
 use crate::former_names::{PreviousName, QueriedTag};
 use crate::query::QueryOptions;
 use labkeeper_history::query::{QueryContext, QueryResult, SampleRun};
@@ -17,6 +17,7 @@ use std::fmt::Debug;
 use std::ops::Range;
 
 const QUESTIONS: usize = 2;
+const EXPORT_ONE_IN: usize = 6;
 /// The history's periods can differ from whole slots by a few milliseconds.
 const TOLERANCE_SLOTS: f64 = 0.001;
 const VALUE_MAX: f64 = 1_000.0;
@@ -60,12 +61,15 @@ fn agree(one: &Totals, other: &Totals) -> bool {
 pub(super) fn ask(week: &mut Week) -> Result<(), String> {
     for (tag, name) in TAGS.iter().enumerate() {
         let series = queried_tag(week, tag);
-        let slots = week.references[tag].slots(week.now);
+        let slots = week.references[tag].slots(START..week.now);
 
-        let mut questions = vec![(0..week.now, HOUR)];
+        let mut questions = vec![(START..week.now, HOUR)];
         questions.extend((0..QUESTIONS).map(|_| draw_question(week)));
 
-        for (period, interval) in questions {
+        // Writing files takes longer than all other questions together.
+        let exported = week.random.random_range(0..EXPORT_ONE_IN);
+
+        for (number, (period, interval)) in questions.into_iter().enumerate() {
             let describe = |difference| {
                 let answers =
                     [interval, 0].map(|interval| show(&query(week, &series, &period, interval)));
@@ -81,10 +85,12 @@ pub(super) fn ask(week: &mut Week) -> Result<(), String> {
             let result = query(week, &series, &period, 0);
             compare_trend(&result, &slots, &period, interval).map_err(describe)?;
             compare_statistics(&result, &slots, &period).map_err(describe)?;
-            if period.start > week.kept_since() {
+            if number == exported {
                 let exported = export(week, &series, &period);
-                compare_samples(&exported, &slots, &period)
+                compare_rows(&rows_of(&exported), &rows_of(&result))
                     .map_err(|text| describe(format!("exported {text}")))?;
+            }
+            if period.start > week.kept_since() {
                 compare_samples(&result, &slots, &period).map_err(describe)?;
                 compare_cells(&result, &slots, &period).map_err(describe)?;
             }
@@ -165,18 +171,16 @@ fn compare_sink(week: &Week, tag: usize) -> Result<(), String> {
 /// Returns the contents of an export.
 fn export(week: &Week, tag: &QueriedTag, period: &Range<i64>) -> QueryResult {
     let time = (period.start * SLOT_MS, period.end * SLOT_MS);
-    let (bytes, ..) = week
-        .node
-        .recorder
-        .export(std::slice::from_ref(tag), time, true, &context(week))
-        .expect("an export");
+    let recorder = &week.node.recorder;
+    let exported = recorder.export(std::slice::from_ref(tag), time, true, &context(week));
 
-    let Some(bytes) = bytes else {
-        return QueryResult::default();
-    };
-    let file = HistoryFile::from_bytes(bytes.into()).expect("a file");
-    let mut contents = file.contents(&[true], &[]).expect("readable");
-    contents.tags.remove(0).1
+    let mut result = QueryResult::default();
+    for (_, bytes) in exported.expect("an export").files {
+        let file = HistoryFile::from_bytes(bytes.into()).expect("a file");
+        let mut contents = file.contents(&[true], &[]).expect("readable");
+        result.runs.extend(contents.tags.remove(0).1.runs);
+    }
+    result
 }
 
 /// Compares the duration and the sums of the numbers and their squares, over all units.
@@ -220,9 +224,17 @@ fn compare_statistics(
 /// Returns a period and an interval. Where samples have expired, they consist of whole hours.
 fn draw_question(week: &mut Week) -> (Range<i64>, i64) {
     let kept_since = week.kept_since();
-    let earliest = if week.random.random() { kept_since } else { 0 };
+    let earliest = if week.random.random() {
+        kept_since
+    } else {
+        START
+    };
     let [one, other] = [(); 2].map(|()| week.random.random_range(earliest..week.now));
     let mut period = one.min(other)..one.max(other) + 1;
+    // Files end at midnight.
+    if week.random.random_bool(0.25) {
+        period.start -= period.start % DAY;
+    }
 
     let intervals: &[i64] = if period.start < kept_since {
         period.start -= period.start % HOUR;
@@ -258,7 +270,7 @@ fn query(week: &Week, tag: &QueriedTag, period: &Range<i64>, interval: i64) -> Q
 }
 
 fn slot_at(slots: &[Slot], slot: i64) -> Slot {
-    slots[usize::try_from(slot).expect("after 1970")]
+    slots[usize::try_from(slot - START).expect("within the week")]
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a slot is short")]
@@ -324,18 +336,23 @@ fn compare_trend(
     Ok(())
 }
 
+fn rows_of(result: &QueryResult) -> Vec<(i64, (Option<f64>, &str))> {
+    let mut rows = vec![];
+    for run in &result.runs {
+        for (time_ms, number) in run.rows.time_ms.iter().zip(&run.rows.value) {
+            let number = Some(*number).filter(|number| !number.is_nan());
+            rows.push((*time_ms, (number, run.unit.as_str())));
+        }
+    }
+    rows
+}
+
 fn compare_samples(
     result: &QueryResult,
     slots: &[Slot],
     period: &Range<i64>,
 ) -> Result<(), String> {
-    let mut actual = vec![];
-    for run in &result.runs {
-        for (time_ms, number) in run.rows.time_ms.iter().zip(&run.rows.value) {
-            let number = Some(*number).filter(|number| !number.is_nan());
-            actual.push((*time_ms, (number, run.unit.as_str())));
-        }
-    }
+    let mut actual = rows_of(result);
 
     // The first row may be the value at the start.
     if actual

@@ -53,8 +53,8 @@ impl Reference {
         self.imported.extract_if(period, |_, _| true).count()
     }
 
-    /// Returns the slots before `end`.
-    pub(super) fn slots(&self, end: i64) -> Vec<Slot> {
+    /// Returns the slots of a period. No sample may be earlier.
+    pub(super) fn slots(&self, period: Range<i64>) -> Vec<Slot> {
         let mut held = None;
         let mut is_held_by_import = false;
 
@@ -77,6 +77,6 @@ impl Reference {
             }
             Slot { sample, held }
         };
-        (0..end).map(next_slot).collect()
+        period.map(next_slot).collect()
     }
 }

@@ -25,6 +25,8 @@ pub(super) const TAGS: [&str; 2] = ["bank/a", "bank/b"];
 const NEW_NAME: &str = "bank/c";
 pub(super) const HOUR: i64 = 3_600_000 / SLOT_MS;
 pub(super) const DAY: i64 = 24 * HOUR;
+/// The first slot. A file of rollups ends four days later, and is then merged.
+pub(super) const START: i64 = 28 * DAY;
 /// An owner ends its chunk this long before midnight.
 const BEFORE_MIDNIGHT_MS: i64 = 400;
 
@@ -81,7 +83,7 @@ fn sample(tag: usize, slot: i64, (number, _): Reading) -> TagSample {
 impl Week {
     pub(super) fn new(mut random: StdRng) -> Self {
         let disks = Default::default();
-        let now = DAY + HOUR;
+        let now = START + DAY + HOUR;
         let (node, compactor) = start(&disks, now);
         let keep_days = random.random_range(1..4);
 
@@ -105,7 +107,7 @@ impl Week {
 
     /// Returns the first slot whose samples are still kept.
     pub(super) fn kept_since(&self) -> i64 {
-        (self.now / DAY - self.keep_days).max(0) * DAY
+        ((self.now / DAY - self.keep_days) * DAY).max(START)
     }
 
     /// Returns the name that a tag had in a slot.
@@ -148,7 +150,7 @@ impl Week {
         if self.random.random_bool(0.7) {
             self.compact();
         }
-        self.now < 8 * DAY
+        self.now < START + 8 * DAY
     }
 
     fn compact(&mut self) {
@@ -161,9 +163,15 @@ impl Week {
             .round(self.now * SLOT_MS, retention, true)
             .expect("disk space");
 
-        if self.random.random() {
+        // Without any memory, a node would also drop the chunks that are in no file yet.
+        let mut head = self.node.recorder.head.write();
+        let is_in_files = head.segments().all(|(_, chunks)| {
+            let mut older = chunks.values().rev().skip(1);
+            older.all(|chunk| !chunk.needs_flush())
+        });
+        if self.random.random() && is_in_files {
             self.events.push("evict".to_owned());
-            self.node.recorder.head.write().evict(0);
+            head.evict(0);
         }
     }
 
@@ -383,7 +391,7 @@ impl Week {
         let reference = &self.references[tag];
         let centre = *reference.imported.keys().choose(&mut self.random)?;
         let [before, after] = [(); 2].map(|()| self.random.random_range(0..8 * HOUR));
-        let mut period = (centre - before).max(0)..(centre + after + 1).min(self.now);
+        let mut period = (centre - before).max(START)..(centre + after + 1).min(self.now);
 
         let kept_since = self.kept_since();
         if period.start < kept_since {
@@ -407,7 +415,7 @@ impl Week {
     /// Imports a file with one or two columns, in one or more batches. Each tag has the name that it
     /// had at the file's start.
     fn import(&mut self) {
-        let start = self.random.random_range(0..self.now);
+        let start = self.random.random_range(START..self.now);
         let mut rows: Vec<(i64, usize)> = vec![];
         let mut holds = [HOUR; 2];
         for (tag, hold) in holds.iter_mut().enumerate() {
