@@ -618,23 +618,28 @@ impl<'a> Sender<'a> {
 
     /// Takes back the earlier imports of these periods, unless the node refuses any of them.
     async fn remove_earlier(&self, periods: &[v1::HistoryPeriod]) -> Result<(), CliError> {
-        let mut response = remove::send(&self.args.client, periods, true).await?;
+        let response = remove::send(&self.args.client, periods, self.args.dry_run).await?;
         if response.tags.is_empty() {
             return Ok(());
         }
 
-        let mut verb = "would be";
-        if !self.args.dry_run {
-            response = remove::send(&self.args.client, periods, false).await?;
-            verb = "were";
-        }
-
+        let verb = if self.args.dry_run {
+            "would be"
+        } else {
+            "were"
+        };
         let samples: u64 = response.tags.iter().map(|tag| tag.samples).sum();
         let rollups: u64 = response.tags.iter().map(|tag| tag.rollups).sum();
         note(format!(
             "{samples} samples and {rollups} hourly rollups of earlier imports {verb} removed"
         ));
         remove::warn_of_sinks(&response);
+
+        if let Some(problem) = remove::describe_hours_kept(&response) {
+            note(format!(
+                "warning: {problem}; the new samples are weighted into them"
+            ));
+        }
         Ok(())
     }
 

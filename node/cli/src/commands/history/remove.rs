@@ -96,17 +96,21 @@ pub(crate) async fn run(args: RemoveArgs) -> Result<(), CliError> {
         ));
     }
 
-    let hours_kept: u64 = response.tags.iter().map(|tag| tag.hours_kept).sum();
-    if hours_kept > 0 {
+    if let Some(problem) = describe_hours_kept(&response) {
         return Err(CliError::failed_with(
             ErrorCode::BadRequest,
-            format!(
-                "{hours_kept} hourly rollups keep imported values, because the recorded samples under them have expired"
-            ),
+            problem,
             "import the right values, or a backup of those days, with `history import --replace`",
         ));
     }
     Ok(())
+}
+
+/// Returns a message if some imported values cannot be taken back.
+pub(super) fn describe_hours_kept(response: &v1::RemoveImportedHistoryResponse) -> Option<String> {
+    let hours: u64 = response.tags.iter().map(|tag| tag.hours_kept).sum();
+    let cause = "the recorded samples under them have expired";
+    (hours > 0).then(|| format!("{hours} hourly rollups keep imported values, because {cause}"))
 }
 
 /// Fails if a name or a glob matches no tag. Returns the tags that have a sample at the end of the
@@ -145,8 +149,20 @@ async fn check_tags(args: &RemoveArgs, range: TimeRange) -> Result<BTreeSet<Stri
     Ok(at_end)
 }
 
-/// Asks a node to remove the imported samples of these periods.
+/// Asks a node to remove the imported samples of these periods, unless it refuses any of them.
 pub(super) async fn send(
+    args: &ClientArgs,
+    periods: &[v1::HistoryPeriod],
+    dry_run: bool,
+) -> Result<v1::RemoveImportedHistoryResponse, CliError> {
+    // A node checks all periods of one request before it removes any.
+    if !dry_run && periods.len() > PERIODS_PER_REQUEST {
+        send_requests(args, periods, true).await?;
+    }
+    send_requests(args, periods, dry_run).await
+}
+
+async fn send_requests(
     args: &ClientArgs,
     periods: &[v1::HistoryPeriod],
     dry_run: bool,
