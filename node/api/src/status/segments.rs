@@ -189,7 +189,7 @@ fn placement(machine: &Machine, name: &str, now: Timestamp) -> Option<v1::Placem
             .filter(|_| candidate.reason == PlacementReason::LacksDriver)
         {
             Some(python) => format!(
-                "lacks {} ({}): run `labkeeper driver install` there",
+                "lacks {} ({}): run `labkeeper driver deploy`, or `driver install` there",
                 python.code, python.digest
             ),
             None => describe_candidate(candidate.reason, now),
