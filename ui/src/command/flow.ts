@@ -51,6 +51,8 @@ export const DEADLINE_MS = 10_000;
  */
 export const COMMIT_MS_MAX = 1_000;
 
+const RATE_DIGITS = 10;
+
 /** A target value, one of two states, or an action that must not be repeated. */
 export type Kind = 'setpoint' | 'switch' | 'action';
 
@@ -79,6 +81,10 @@ interface Draft {
   /** The typed ramp rate, or an empty string for the tag's own. */
   rate: string;
   rateUnit: RateUnit;
+  /** The rate of the ramp that was active at the start, in units per second. */
+  rampRatePerS: number | undefined;
+  /** Whether `rate` is that rate, and was not typed. */
+  isRateInherited: boolean;
   /**
    * The device's value (or else the setpoint) and the setpoint's revision at the start. A different
    * revision later is a conflict.
@@ -155,7 +161,10 @@ export function canStartSafe(reading: TagReading, flow: Flow | undefined): boole
   return !flow || (flow.stage === 'sent' && (flow.finished || isRampActive(reading.ramp)));
 }
 
-/** Starts a draft, whose field has the current setpoint. `readback` is the device's value. */
+/**
+ * Starts a draft with the current setpoint, and with the rate of an active ramp. `readback` is the
+ * device's value.
+ */
 export function begin(
   reading: TagReading,
   readback?: Value,
@@ -177,6 +186,7 @@ export function begin(
   const actionText = needsValue ? '' : defaultActionValue(type);
   const text =
     kind === 'action' ? actionText : setpoint?.value ? editable(setpoint.value, labels) : '';
+  const rampRatePerS = isRampActive(reading.ramp) ? reading.ramp?.ratePerS : undefined;
   return {
     stage: 'editing',
     tag,
@@ -188,8 +198,10 @@ export function begin(
     argumentTexts,
     signature,
     reason: '',
-    rate: '',
+    rate: rampRatePerS ? editableRate(rampRatePerS) : '',
     rateUnit: 'min',
+    rampRatePerS,
+    isRateInherited: Boolean(rampRatePerS),
     seen,
     problem: '',
   };
@@ -209,7 +221,11 @@ export function edit(
 ): Flow {
   if (flow.stage === 'review')
     return change.reason === undefined ? flow : { ...flow, reason: change.reason };
-  return flow.stage === 'editing' ? { ...flow, ...change, problem: '' } : flow;
+  if (flow.stage !== 'editing') return flow;
+
+  const { rate = flow.rate, rateUnit = flow.rateUnit } = change;
+  const isRateInherited = flow.isRateInherited && rate === flow.rate && rateUnit === flow.rateUnit;
+  return { ...flow, ...change, isRateInherited, problem: '' };
 }
 
 /** Moves to the review stage, or reports why the input is invalid. */
@@ -236,10 +252,16 @@ function valueText(draft: Draft): string | undefined {
 }
 
 /**
- * Returns the typed ramp rate in units per second. It is undefined if none was typed, and NaN if it
+ * Returns the rate of the form in units per second. It is undefined if there is none, and NaN if it
  * is invalid.
  */
-export function requestedRate({ rate, rateUnit }: Draft): number | undefined {
+export function requestedRate(draft: Draft & { value?: Value }): number | undefined {
+  const { rate, rateUnit, value } = draft;
+  if (draft.isRateInherited) {
+    // The rate of a slow measurement must not delay the way to safety.
+    return value && isSafe(value, draft.config) ? undefined : draft.rampRatePerS;
+  }
+
   if (rate.trim() === '') return undefined;
   const perS = numberOf(parseEntry(rate, 'f64').value) / RATE_UNITS[rateUnit];
   return perS > 0 ? perS : NaN;
@@ -400,6 +422,11 @@ export function isSafe(value: Value, config: Pick<TagConfig, 'safe'> | undefined
   return value.kind.case === 'text'
     ? value.kind.value === safe.kind.value
     : numberOf(value) === numberOf(safe);
+}
+
+/** Formats a rate per minute for an input field, without the digits of a rounding error. */
+function editableRate(perS: number): string {
+  return String(Number((perS * RATE_UNITS.min).toPrecision(RATE_DIGITS)));
 }
 
 /** Returns the default value that an action writes. */

@@ -48,6 +48,22 @@ export function formatRate(
   return `${withoutAddedZeros(formatNumber(perS * RATE_UNITS[per]))} ${formatUnit(unit)}/${per}`;
 }
 
+/** Rates that differ by less than this factor were meant to be equal. */
+const SAME_RATE_FACTOR = 1.000_001;
+
+/** Returns a warning if a new move is faster than the active ramp. A move without a rate is a step. */
+export function describeSpeedUp(
+  rampPerS: number | undefined,
+  newPerS: number | undefined,
+  unit: string,
+): string {
+  if (!rampPerS) return '';
+
+  const ramp = `the ramp of ${formatRate(rampPerS, unit)}`;
+  if (newPerS === undefined) return `This ends ${ramp}, and writes the value in one step.`;
+  return newPerS > rampPerS * SAME_RATE_FACTOR ? `This is faster than ${ramp}.` : '';
+}
+
 /** Returns the duration of a ramp in ms, or NaN if either end is unknown. */
 export function rampDurationMs(from: number, to: number, perS: number): number {
   return (Math.abs(to - from) / perS) * 1_000;

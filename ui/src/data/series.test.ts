@@ -102,7 +102,12 @@ describe('statistics', () => {
       [950, 20],
     ]);
     const stats = statsOf(seriesOf([recorded], { from: 0, to: 1000 }).rows);
-    expect(stats).toMatchObject({ lowest: 0, lowestAt: 0, highest: 20, highestAt: 950 });
+    expect(stats).toMatchObject({
+      lowest: 0,
+      lowestAt: { from: 0 },
+      highest: 20,
+      highestAt: { from: 950 },
+    });
     expect(stats?.mean).toBeCloseTo(1.5, 3);
     expect(statsOf([])).toBeUndefined();
   });

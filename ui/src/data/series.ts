@@ -126,11 +126,12 @@ export function rowAt({ rows }: Series, time: number): Row | undefined {
   return rows.findLast(({ from, to }) => from <= time && time <= to);
 }
 
+/** The time of an extreme is a span, because an interval does not tell when it had that value. */
 export interface Stats {
   lowest: number;
-  lowestAt: number;
+  lowestAt: Span;
   highest: number;
-  highestAt: number;
+  highestAt: Span;
   /** Weighted by time. */
   mean: number;
 }
@@ -150,11 +151,15 @@ export function statsOf(rows: readonly Row[]): Stats | undefined {
   }
   return {
     lowest: low.min,
-    lowestAt: low.from,
+    lowestAt: timeOfExtreme(low),
     highest: high.max,
-    highestAt: high.from,
+    highestAt: timeOfExtreme(high),
     mean: area / totalMs,
   };
+}
+
+function timeOfExtreme({ from, to, min, max }: Row): Span {
+  return { from, to: min < max ? to : from };
 }
 
 type Columns = Pick<TagHistory, 'timeMs' | 'value' | 'min' | 'max' | 'quality' | 'intervalMs'>;

@@ -2,7 +2,9 @@
 // I/O.
 //
 // A spreadsheet takes the separator and the decimal sign from the computer's region, and reads
-// UTF-8 only after a byte order mark.
+// UTF-8 only after a byte order mark. It has no time zones, and takes a time with T and Z as text.
+
+import { formatClock, formatLocalInput } from './time';
 
 const SPREADSHEETS = {
   point: { separator: ',', decimal: '.' },
@@ -13,10 +15,13 @@ const SPREADSHEETS = {
 type Spreadsheet = keyof typeof SPREADSHEETS;
 export type CsvDialect = 'plain' | Spreadsheet;
 
-/** Checks whether a cell holds a number. A text such as the label "1.10" must stay as it is. */
+/** Checks whether a cell holds a number or a time. A text such as the label "1.10" must stay as it is. */
 export type IsNumber = (title: string, row: readonly string[]) => boolean;
 
 const BYTE_ORDER_MARK = String.fromCharCode(0xfeff);
+const UTC_TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z$/;
+/** The title of the column that says when a row was recorded. */
+const TIME_TITLE = 'time';
 const NUMBER = /^-?\d+\.\d+(e[+-]?\d+)?$/i;
 
 /** Returns the dialects to choose from. The spreadsheet of the locale comes first. */
@@ -37,7 +42,7 @@ export function isCsvDialect(name: string | null | undefined): name is CsvDialec
   return name === 'plain' || Object.hasOwn(SPREADSHEETS, name ?? '');
 }
 
-/** Converts a CSV file whose first line has the titles. */
+/** Converts a CSV file whose first line has the titles. Times get the displayed zone. */
 export function toDialect(csv: string, dialect: CsvDialect, isNumber: IsNumber): string {
   if (dialect === 'plain') return csv;
 
@@ -50,7 +55,12 @@ export function toDialect(csv: string, dialect: CsvDialect, isNumber: IsNumber):
   for (const row of rowsOf(csv)) {
     const cells = row.map((cell, index) => {
       const title = titles?.[index];
-      const isDecimal = title !== undefined && NUMBER.test(cell) && isNumber(title, row);
+      if (title === undefined) return quoted(cell);
+
+      const isTime = UTC_TIME.test(cell) && (title === TIME_TITLE || isNumber(title, row));
+      if (isTime) return quoted(localTime(Date.parse(cell)).replace('.', decimal));
+
+      const isDecimal = NUMBER.test(cell) && isNumber(title, row);
       return quoted(isDecimal ? cell.replace('.', decimal) : cell);
     });
     lines.push(`${cells.join(separator)}\r\n`);
@@ -63,6 +73,12 @@ export function toDialect(csv: string, dialect: CsvDialect, isNumber: IsNumber):
 export function isTitleOf(title: string, name: string): boolean {
   const unescaped = title.replace(/^'/, '');
   return unescaped === name || unescaped.startsWith(`${name} [`);
+}
+
+/** Formats a time as "2026-11-22 16:24:05", with milliseconds if it has any. */
+function localTime(unixMs: number): string {
+  const [date] = formatLocalInput(unixMs).split('T');
+  return `${date} ${formatClock(unixMs, unixMs % 1_000 !== 0)}`;
 }
 
 function* rowsOf(csv: string): Generator<string[]> {

@@ -2,6 +2,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import {
   currentZone,
   formatDate,
+  formatDuration,
   formatMoment,
   localTimeCandidates,
   parseLocalInput,
@@ -53,3 +54,13 @@ it('knows that a local day can have 25 hours', () => {
     utc('2026-10-25T23:00'),
   ]);
 });
+
+it.each([
+  [400, '1 s'],
+  [60_000, '1 min'],
+  [75_000, '75 s'],
+  [172_000, '3 min'],
+  [118 * 60_000, '1 h 58 min'],
+  [119.6 * 60_000, '2 h'],
+  [71 * 3_600_000, '2 d 23 h'],
+])('a duration of %i ms is %s', (ms, text) => expect(formatDuration(ms)).toBe(text));

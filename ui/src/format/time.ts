@@ -21,11 +21,27 @@ export function formatAge(ms: number): string {
 }
 
 /**
- * Formats a duration in tenths of a second, such as "0.8 s". From one minute, it is formatted as an
- * age.
+ * Formats how long something takes or has taken, such as "40 s" or "1 h 58 min". An age would round
+ * the second one down to "1 h".
  */
+export function formatDuration(ms: number): string {
+  if (ms < 1.5 * MINUTE && ms !== MINUTE) return `${Math.max(1, Math.round(ms / SECOND))} s`;
+
+  const minutes = Math.round(ms / MINUTE);
+  if (minutes < 60) return `${minutes} min`;
+  if (ms < 2 * DAY) return twoUnits(Math.floor(minutes / 60), 'h', minutes % 60, 'min');
+
+  const hours = Math.round(ms / HOUR);
+  return twoUnits(Math.floor(hours / 24), 'd', hours % 24, 'h');
+}
+
+function twoUnits(large: number, largeUnit: string, small: number, smallUnit: string): string {
+  return small > 0 ? `${large} ${largeUnit} ${small} ${smallUnit}` : `${large} ${largeUnit}`;
+}
+
+/** Like `formatDuration`, but with tenths of a second below one minute, such as "0.8 s". */
 export function formatSpan(ms: number): string {
-  return ms < MINUTE ? `${(ms / SECOND).toFixed(1)} s` : formatAge(ms);
+  return ms < MINUTE ? `${(ms / SECOND).toFixed(1)} s` : formatDuration(ms);
 }
 
 /** Formats a time as "16:24:05", optionally with milliseconds. */

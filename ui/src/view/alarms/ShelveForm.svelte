@@ -4,7 +4,7 @@
 -->
 <script lang="ts">
   import { parseNumber } from '../../format/parse-number';
-  import { formatAge } from '../../format/time';
+  import { formatDuration } from '../../format/time';
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { Alarm } from '../../gen/labkeeper/v1/site_pb.js';
   import type { AppState } from '../../state/page.svelte';
@@ -112,8 +112,8 @@
   >
 </div>
 <p class="quiet small">
-  {#if maxMs > 0}It can be shelved for at most {formatAge(maxMs)}.{:else}This alarm’s class does not
-    allow shelving.{/if}
+  {#if maxMs > 0}It can be shelved for at most {formatDuration(maxMs)}.{:else}This alarm’s class
+    does not allow shelving.{/if}
 </p>
 
 <style>

@@ -5,7 +5,7 @@ import type { AlarmOp } from '../../api/client';
 import { isControlled } from '../../data/controlled';
 import { numberOf } from '../../data/store';
 import { describeLimit } from '../../format/limit';
-import { formatAge, formatClock, formatDay } from '../../format/time';
+import { formatClock, formatDay, formatDuration } from '../../format/time';
 import type { AlarmOpState } from '../../state/alarms.svelte';
 import type { GetClusterStatusResponse } from '../../gen/labkeeper/v1/cluster_pb.js';
 import { DAY } from '../windows';
@@ -63,12 +63,12 @@ export function timeLeft(
   nowMs: number,
 ): string {
   if (responseTimeMs === undefined) return '';
-  const deadlineText = `${formatAge(Number(responseTimeMs))} of the alarm`;
+  const deadlineText = `${formatDuration(Number(responseTimeMs))} of the alarm`;
   const left = msOf(raisedUnixNs) + Number(responseTimeMs) - nowMs;
   if (!active) return deadlineText;
   return left > 0
-    ? `${deadlineText}: ${formatAge(left)} left`
-    : `${deadlineText}: overdue by ${formatAge(-left)}`;
+    ? `${deadlineText}: ${formatDuration(left)} left`
+    : `${deadlineText}: overdue by ${formatDuration(-left)}`;
 }
 
 /**
@@ -143,7 +143,7 @@ export function suppressionOf(
   if (shelf) {
     const { by, reason, untilUnixNs, oneShot } = shelf;
     const until = msOf(untilUnixNs);
-    const left = `${formatAge(Math.max(0, until - nowMs))} left, until ${formatMinute(until, nowMs)}`;
+    const left = `${formatDuration(Math.max(0, until - nowMs))} left, until ${formatMinute(until, nowMs)}`;
     const op = { name: 'unshelve', text: 'Unshelve', reason: '' } as const;
     return { statusText: oneShot ? `${left} or until it clears` : left, by, reason, op };
   }

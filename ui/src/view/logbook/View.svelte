@@ -22,7 +22,7 @@
   import { save, saveCsv } from '../parts/save';
   import Tabs from '../parts/Tabs.svelte';
   import AddNote from './AddNote.svelte';
-  import { foldRestores, periodOf, toCsv, toJsonl } from './entries';
+  import { foldRestores, isTimeColumn, periodOf, toCsv, toJsonl } from './entries';
   import Entry from './Entry.svelte';
 
   let { page }: { page: AppState } = $props();
@@ -110,7 +110,8 @@
     [isExporting, exportError] = [true, ''];
     try {
       const all = await page.notes.api.list({ ...filter, limit: PAGE_ENTRIES_MAX }, Infinity);
-      if (format === 'csv') saveCsv('logbook.csv', toCsv(all.entries), page.operator.csvDialect);
+      if (format === 'csv')
+        saveCsv('logbook.csv', toCsv(all.entries), page.operator.csvDialect, isTimeColumn);
       else save('logbook.jsonl', toJsonl(all.entries));
     } catch (error) {
       exportError = describeError(error).message;

@@ -79,6 +79,8 @@ export function toJsonl(entries: readonly LogbookEntry[]): string {
   return lines.reverse().join('');
 }
 
+export const isTimeColumn = (title: string) => ['time', 'end', 'written'].includes(title);
+
 /** Returns one row for each version. `entries` are newest first, and the result is oldest first. */
 export function toCsv(entries: readonly LogbookEntry[]): string {
   const rows = [...entries].reverse().flatMap((entry) =>

@@ -3,6 +3,8 @@
   import { untrack } from 'svelte';
   import { outageApi } from '../../api/outage';
   import { isOutageAlarm } from '../../data/alarm-target';
+  import { describeAlarm } from '../../format/alarm';
+  import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import { Query } from '../../state/query.svelte';
   import Acknowledge from '../parts/Acknowledge.svelte';
@@ -23,6 +25,8 @@
 
   /** Refresh interval of the paused work, in ms. Each query reads the devices of that work. */
   const PAUSED_WORK_EVERY_MS = 10_000;
+
+  const occurrenceOf = ({ alarm, occurrence }: AlarmStatus) => `${alarm}#${occurrence}`;
 
   const hasPausedWork = $derived(
     page.alarms.all.some(isOutageAlarm) && page.replayMs === undefined && !page.access.isRemote,
@@ -53,9 +57,17 @@
       nowMs: page.site.ms,
     });
   });
-  const alarm = $derived(
+  const unacknowledged = $derived(
     page.isOperable && status.alarm?.acknowledged === false ? status.alarm : undefined,
   );
+
+  let comment = $state('');
+  /** The occurrence for which the comment was begun. A worse alarm must not take the form away. */
+  let commented = $state('');
+  const commentedAlarm = $derived(
+    page.alarms.all.find((each) => !each.acknowledged && occurrenceOf(each) === commented),
+  );
+  const alarm = $derived((comment && commentedAlarm) || unacknowledged);
   const alarmName = $derived(status.alarm?.alarm ?? '');
   $effect(() => onalarm?.(alarmName));
   const target = $derived(status.target);
@@ -64,15 +76,13 @@
   /** Keeps a number on the same line as its unit. */
   const withNoBreakSpaces = (text: string) => text.replace(/(\d) (?=\S)/g, '$1\u00a0');
 
-  /** The comment for the displayed occurrence. */
-  let comment = $state('');
   /**
    * Whether to ask for the user's name when they type a comment. It is asked only if it is unknown.
    */
   let promptsForName = $state(false);
-  const occurrence = $derived(alarm ? `${alarm.alarm}#${alarm.occurrence}` : '');
+  const occurrence = $derived(alarm ? occurrenceOf(alarm) : '');
   $effect(() => {
-    void occurrence;
+    commented = occurrence;
     comment = '';
     promptsForName = untrack(() => !page.operator.name);
   });
@@ -141,6 +151,10 @@
           />
         {/if}
         <Acknowledge {page} {alarm} {comment} />
+        {#if alarm.alarm !== alarmName}
+          {@const { displayName, source } = describeAlarm(alarm.alarm, page.config.site)}
+          <p class="quiet small commented">This comment is for {displayName}, {source}.</p>
+        {/if}
       {/if}
       {#if hasPausedWork}
         <button class="primary paused" onclick={() => (showsPausedWork = true)}
@@ -231,6 +245,10 @@
   }
   .actions > :global(:not(input)) {
     flex: 1 0 auto;
+  }
+  .actions > .commented {
+    flex: 1 0 100%;
+    order: 1;
   }
   .actions :global(button) {
     width: 100%;

@@ -59,7 +59,13 @@
   const worst = $derived(
     alarms.map((alarm) => tagToOperate(alarm, site)).find((tag) => tag !== '') ?? '',
   );
-  const shown = $derived(chosen || (isClosed ? '' : worst));
+  /** The tag that the panel has opened by itself. It stays while its form is open. */
+  let suggested = $state('');
+  $effect.pre(() => {
+    const stage = page.commands.flows.get(suggested)?.stage;
+    if (stage !== 'editing' && stage !== 'review') suggested = worst;
+  });
+  const shown = $derived(chosen || (isClosed ? '' : suggested));
   const isReviewing = $derived(page.commands.flows.get(shown)?.stage === 'review');
 
   let cards = $state<HTMLElement>();

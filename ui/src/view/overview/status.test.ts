@@ -233,18 +233,20 @@ describe('an alarm', () => {
   });
 });
 
-it('a flood is reported with its count, area and first alarm', () => {
+it('a flood follows the worst alarm, with its count, area and first alarm', () => {
   const alarms = create(ListAlarmsResponseSchema, {
     alarms: [WARM],
     floods: [
       { area: 'magnet', beganUnixNs: ago(3), firstOut: 'magnet/magnet-1/leads/hot', alarms: 10n },
-      { area: 'cryo', beganUnixNs: ago(6), firstOut: TOO_WARM, alarms: 21n },
+      { area: 'cryo', beganUnixNs: ago(6), firstOut: 'cryo/rack/slot/high', alarms: 21n },
       { area: 'gas', beganUnixNs: ago(90), endedUnixNs: ago(60), alarms: 99n },
     ],
   });
   expect(status({ alarms })).toMatchObject({
-    title: 'Flood: 31 alarms in 6 min, 21 of them in cryo.',
-    advice: 'Begin with the first: Cold head is too warm, cryostat-1. Ramp magnet-1 to zero.',
+    title: expect.stringContaining('Cold head'),
+    context: expect.stringMatching(
+      /^Flood: 31 alarms in 6 min, 21 of them in cryo\. The first .*rack/,
+    ),
     alarm: { alarm: TOO_WARM },
   });
 });

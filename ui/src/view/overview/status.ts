@@ -2,8 +2,8 @@
 // segments. This module does no I/O.
 //
 // It reports the first of these that applies: no leader, a restore rehearsal, a segment without an
-// owner, an alarm flood, the worst alarm, normal operation. An unknown state is never reported as
-// normal.
+// owner, the worst alarm, normal operation. A flood adds to the alarm, and never replaces it. An
+// unknown state is never reported as normal.
 
 import { formatMeasured } from '../../command/entry';
 import { quietTitleOf, unevaluatedOf, worstFirst } from '../../data/alarms';
@@ -21,7 +21,7 @@ import { describeLimit } from '../../format/limit';
 import { formatList } from '../../format/list';
 import { formatUnit } from '../../format/number';
 import { systemAlarmOf } from '../../format/system-alarm';
-import { formatAge, formatClock, formatZonedClock } from '../../format/time';
+import { formatAge, formatClock, formatDuration, formatZonedClock } from '../../format/time';
 import type {
   AlarmStatus,
   FloodStatus,
@@ -107,12 +107,14 @@ export function statusOf(input: StatusInput): Status {
     };
   const unowned = unownedSegments(cluster, nowMs);
   if (unowned.names.length > 0) return withoutOwner(unowned, cluster);
-  const activeFloods = alarms.floods.filter(({ endedUnixNs }) => endedUnixNs === undefined);
-  if (activeFloods.length > 0) return floodStatus(activeFloods, alarms.alarms, input);
+
   const worst = worstFirst(alarms.alarms);
   const alarm = worst.find(({ active }) => active) ?? worst[0];
   if (!alarm) return normalStatus(alarms.alarms, cluster, input);
-  return withOutage(alarmStatus(alarm, input), worst, input);
+
+  const status = withOutage(alarmStatus(alarm, input), worst, input);
+  const context = [describeFloods(alarms.floods, input), status.context];
+  return { ...status, context: context.filter(Boolean).join(' ') };
 }
 
 /**
@@ -186,28 +188,18 @@ function withoutOwner(
   };
 }
 
-function floodStatus(
-  floods: readonly FloodStatus[],
-  alarms: readonly AlarmStatus[],
-  input: StatusInput,
-): Status {
+/** Describes the floods that have not ended, or returns an empty string. */
+function describeFloods(all: readonly FloodStatus[], { site, nowMs }: StatusInput): string {
+  const floods = all.filter(({ endedUnixNs }) => endedUnixNs === undefined);
   const [first] = [...floods].sort((a, b) => Number(a.beganUnixNs - b.beganUnixNs));
   const [largest] = [...floods].sort((a, b) => Number(b.alarms - a.alarms));
+  if (!first || !largest) return '';
+
   const count = floods.reduce((sum, each) => sum + each.alarms, 0n);
-  const { displayName, source } = describeAlarm(first?.firstOut ?? '', input.site);
-  const alarm = alarms.find((each) => each.alarm === first?.firstOut);
-  const floodLocation =
-    floods.length > 1 ? `${largest?.alarms} of them in ${largest?.area}` : `in ${largest?.area}`;
-  return {
-    kind: 'alarm',
-    title: `Flood: ${count} alarms in ${ageOf(first?.beganUnixNs, input.nowMs)}, ${floodLocation}.`,
-    advice:
-      `Begin with the first: ${displayName}, ${source}. ${alarm ? guidanceOf(alarm) : ''}`.trim(),
-    context: alarm ? describeOwners(alarm, input.site, input.cluster, input.control) : '',
-    alarm,
-    priority: priorityOf(worstFirst(alarms)[0]?.priority ?? ''),
-    target: alarm && alarmTargetOf(alarm, input.site),
-  };
+  const place = `${floods.length > 1 ? `${largest.alarms} of them ` : ''}in ${largest.area}`;
+  const { displayName, source } = describeAlarm(first.firstOut, site);
+  const flood = `Flood: ${count} alarms in ${ageOf(first.beganUnixNs, nowMs)}, ${place}.`;
+  return `${flood} The first was ${displayName}, ${source}.`;
 }
 
 function causeAndAction(alarm: AlarmStatus): string {
@@ -337,7 +329,7 @@ function timeLeft({ responseTimeMs, raisedUnixNs }: AlarmStatus, nowMs: number):
   if (responseTimeMs === undefined || raisedUnixNs === undefined) return '';
   const leftMs = Number(raisedUnixNs / 1_000_000n + responseTimeMs) - nowMs;
   return leftMs > 0
-    ? `${leftMs < MINUTE_MS ? 'Less than a minute' : formatAge(leftMs)} left.`
+    ? `${leftMs < MINUTE_MS ? 'Less than a minute' : formatDuration(leftMs)} left.`
     : `This was due at ${clockOf(raisedUnixNs + responseTimeMs * 1_000_000n)}.`;
 }
 

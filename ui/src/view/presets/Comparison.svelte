@@ -2,13 +2,14 @@
   The saved and the current value of each row, with ramp times and refusals. Equal rows are folded.
 -->
 <script lang="ts">
+  import { formatDuration } from '../../format/time';
   import type { ComparedRow } from '../../gen/labkeeper/v1/preset_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import Icon from '../parts/Icon.svelte';
   import InfoTable from '../parts/InfoTable.svelte';
   import CurrentValue from './CurrentValue.svelte';
   import RowHead from './RowHead.svelte';
-  import { countRows, difference, formatRampTime, quantity, tagOf } from './rows';
+  import { countRows, difference, quantity, tagOf } from './rows';
 
   interface Props {
     page: AppState;
@@ -56,7 +57,7 @@
         <div>
           {difference(row)}
           {#if row.rampMs > 0n && !row.equal}<span class="chip"
-              >Ramp of {formatRampTime(Number(row.rampMs))}</span
+              >Ramp of {formatDuration(Number(row.rampMs))}</span
             >{/if}
           {#if row.saved?.noWait}<span class="chip">No wait</span>{/if}
           {#if row.note}<p class="quiet">{row.note}</p>{/if}

@@ -4,13 +4,14 @@
 -->
 <script lang="ts">
   import { presetsApi } from '../../api/presets';
+  import { formatDuration } from '../../format/time';
   import type { AppState } from '../../state/page.svelte';
   import { Query } from '../../state/query.svelte';
   import PinnedNotes from '../logbook/PinnedNotes.svelte';
   import QueryResult from '../parts/QueryResult.svelte';
   import Review from '../parts/Review.svelte';
   import Comparison from './Comparison.svelte';
-  import { countRows, formatRampTime, rampMs, tagOf } from './rows';
+  import { countRows, rampMs, tagOf } from './rows';
 
   /** `undo` is the id of the restore to undo, or empty. */
   let {
@@ -73,7 +74,7 @@
             {:else}
               {#if warnedCount > 0}<b>Read the warnings of {countRows(warnedCount)} first.</b>{/if}
               The rows are written in this order, and the first failure stops the rest.
-              {#if rampMs(chosen) > 0}<b>The ramps take about {formatRampTime(rampMs(chosen))}.</b
+              {#if rampMs(chosen) > 0}<b>The ramps take about {formatDuration(rampMs(chosen))}.</b
                 >{/if}
               You can close this page, and undo the restore later.
             {/if}

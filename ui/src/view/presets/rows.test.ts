@@ -7,7 +7,6 @@ import {
   currentQuantity,
   describeRow,
   difference,
-  formatRampTime,
   quantity,
   quantityBefore,
   rampMs,
@@ -38,10 +37,6 @@ test('a row that is written but not yet verified is not shown as done', () => {
     'Writing …',
     'Written',
   ]);
-});
-
-test('ramp times are rounded up', () => {
-  expect([400, 172_000, 10_700_000].map(formatRampTime)).toEqual(['1 s', '3 min', '2 h 59 min']);
 });
 
 test('selects tags by a segment, a device, a part of their name or a glob', () => {

@@ -9,6 +9,7 @@ import {
 } from '../../command/entry';
 import { numberOf } from '../../data/store';
 import { formatUnit, isLikeRampPosition, type TagFormat } from '../../format/number';
+import { formatDuration } from '../../format/time';
 import { CommandState } from '../../gen/labkeeper/v1/command_pb.js';
 import type { ComparedRow, PresetRestore, RestoredRow } from '../../gen/labkeeper/v1/preset_pb.js';
 import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
@@ -73,15 +74,6 @@ export function difference({
 }
 
 /**
- * Formats the duration of a ramp. It is rounded up, so that a ramp never looks shorter than it is.
- */
-export function formatRampTime(ms: number): string {
-  const minutes = Math.ceil(ms / 60_000);
-  if (minutes <= 2) return `${Math.ceil(ms / 1_000)} s`;
-  return minutes < 120 ? `${minutes} min` : `${Math.floor(minutes / 60)} h ${minutes % 60} min`;
-}
-
-/**
  * Estimates how long the ramps of these rows take, in ms. A row without waiting overlaps the rows
  * after it.
  */
@@ -114,7 +106,7 @@ export function describeRow(row: RestoredRow, isRunning: boolean): string {
   if (hasSucceeded(row)) return row.state === CommandState.VERIFIED ? 'Verified' : 'Written';
   if (row.ended)
     return `${row.state === CommandState.CANCELLED ? 'Cancelled' : 'Failed'}: ${row.error?.message ?? 'the outcome is unknown'}`;
-  return RAMP_STATES[row.ramp] ?? `Ramping, ${formatRampTime(Number(row.rampLeftMs))} left`;
+  return RAMP_STATES[row.ramp] ?? `Ramping, ${formatDuration(Number(row.rampLeftMs))} left`;
 }
 
 /**

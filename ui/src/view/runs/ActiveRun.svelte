@@ -1,13 +1,12 @@
 <!-- A run in progress: its current step, its progress, its duration and Stop. -->
 <script lang="ts">
-  import { formatAge, formatMoment } from '../../format/time';
+  import { formatAge, formatDuration, formatMoment } from '../../format/time';
   import type { RunRecord } from '../../gen/labkeeper/v1/run_record_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import { Query } from '../../state/query.svelte';
   import Link from '../parts/Link.svelte';
   import { LiveTag } from '../parts/live.svelte';
   import { pathOf, REFRESH_MS, titleOfRun, toMs } from './runs';
-  import { formatLeft } from './progress';
   import RunProgress from './RunProgress.svelte';
   import StopRun from './StopRun.svelte';
 
@@ -57,7 +56,7 @@
 
     const waiting = `waiting until ${formatMoment(toMs(sleepEndNs), page.site.ms)}`;
     const leftS = (toMs(sleepEndNs) - page.site.ms) / 1_000;
-    return leftS < LONG_SLEEP_S ? waiting : `${waiting}, ${formatLeft(leftS)} more`;
+    return leftS < LONG_SLEEP_S ? waiting : `${waiting}, ${formatDuration(leftS * 1_000)} more`;
   });
   const duration = $derived(
     formatAge(Math.max(0, page.site.ms - toMs(run.startedUnixNs ?? run.requestedUnixNs))),

@@ -1,6 +1,6 @@
 <!-- The chosen run with its plot, parameters, steps and files, or several runs in one plot. -->
 <script lang="ts">
-  import { formatAge, formatDate } from '../../format/time';
+  import { formatDate, formatDuration } from '../../format/time';
   import type { ProgramInfo, RunRecord } from '../../gen/labkeeper/v1/run_record_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import ProgramRun from '../devices/ProgramRun.svelte';
@@ -62,7 +62,7 @@
       [hasBegun ? 'Started' : 'Requested', formatDate(toMs(startedUnixNs ?? requestedUnixNs))],
       [
         'Duration',
-        startedUnixNs === undefined ? '' : formatAge(Math.max(0, endMs - toMs(startedUnixNs))),
+        startedUnixNs === undefined ? '' : formatDuration(Math.max(0, endMs - toMs(startedUnixNs))),
       ],
     ];
     return rows.filter(([, text]) => text !== '');

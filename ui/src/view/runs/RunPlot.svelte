@@ -89,6 +89,7 @@
       ...curve,
       isLine: true,
       name: runs[index] ? titleOfRun(runs[index]) : '',
+      mark: runs[index]?.id.toString(),
     })),
   );
   const rowsLeft = $derived(drawn.reduce((sum, curve) => sum + curve.rowsLeft, 0));

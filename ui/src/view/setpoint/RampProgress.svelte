@@ -7,7 +7,7 @@
   import { formatRate, rampProgress, rampControls } from '../../command/ramp';
   import { STEER_WAIT_MS, stopName, untilConfirmed } from '../../command/stop';
   import { formatUnit } from '../../format/number';
-  import { formatAge, formatClock } from '../../format/time';
+  import { formatClock, formatDuration } from '../../format/time';
   import { RampState, RampSteer } from '../../gen/labkeeper/v1/command_pb.js';
   import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
   import type { AppState } from '../../state/page.svelte';
@@ -38,7 +38,7 @@
     if (ramp?.state === RampState.HELD) return `Paused${ramp.by ? ` by ${ramp.by}` : ''}`;
     if (ramp?.state === RampState.STOPPING) return 'Stopping';
     if (isStalled) return 'Stalled';
-    return Number.isNaN(leftMs) ? 'Starting' : `${formatAge(leftMs)} left`;
+    return Number.isNaN(leftMs) ? 'Starting' : `${formatDuration(leftMs)} left`;
   });
 
   function steer(id: string, how: RampSteer) {

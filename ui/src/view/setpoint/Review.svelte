@@ -15,11 +15,11 @@
     selectedMs,
     requestedRate,
   } from '../../command/flow';
-  import { formatRate, rampDurationMs } from '../../command/ramp';
+  import { describeSpeedUp, formatRate, rampDurationMs } from '../../command/ramp';
   import { highestRate, rampWrites, SHORT_RAMP_WRITES_MAX } from '../../command/ramp-plan';
   import { numberOf } from '../../data/store';
   import { formatUnit } from '../../format/number';
-  import { formatAge } from '../../format/time';
+  import { formatDuration } from '../../format/time';
   import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import PinnedNotes from '../logbook/PinnedNotes.svelte';
@@ -77,6 +77,7 @@
   const rate = $derived(
     requested === undefined ? rateMax : Math.min(requested, rateMax ?? Infinity),
   );
+  const speedUp = $derived(describeSpeedUp(flow.rampRatePerS, rate, reading.unit));
   const origin = $derived(reading.setpoint ? describeOrigin(reading.setpoint, page.site.ms) : '');
   /** A conflict must not add, remove or rewrap this line, because that would move Confirm. */
   let shownOrigin = $state('');
@@ -114,8 +115,7 @@
     const draft = edit(fresh, {
       text: flow.text,
       reason: flow.reason,
-      rate: flow.rate,
-      rateUnit: flow.rateUnit,
+      ...(flow.isRateInherited ? {} : { rate: flow.rate, rateUnit: flow.rateUnit }),
     });
     page.commands.setFlow(reading.tag, flow.kind === 'switch' ? review(draft) : draft);
     await focusEntry();
@@ -153,10 +153,11 @@
         durationMs,
       )
         ? ''
-        : `, for ${formatAge(durationMs)}`}.
+        : `, for ${formatDuration(durationMs)}`}.
       {#if requested && rate < requested}This is the tag’s highest rate.{/if}
     </p>
   {/if}
+  {#if speedUp}<p class="warning" data-testid="speed-up">{speedUp}</p>{/if}
   {#if writes > SHORT_RAMP_WRITES_MAX}
     <p class="quiet" data-testid="ramp-writes">
       This takes about {writes} writes.

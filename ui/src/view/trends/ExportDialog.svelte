@@ -3,6 +3,7 @@
   import { untrack } from 'svelte';
   import type { Span } from '../../data/series';
   import { isTitleOf } from '../../format/csv-dialect';
+  import { currentZone } from '../../format/time';
   import type { AppState } from '../../state/page.svelte';
   import CsvFormat from '../parts/CsvFormat.svelte';
   import OperationButton from '../parts/OperationButton.svelte';
@@ -83,7 +84,9 @@
     <p class="quiet small">
       {everyMs > 0
         ? `${rowsAt(everyMs)} rows. A cell has the tag's latest value, and is empty in a gap.`
-        : ''} Times in the file are UTC.
+        : ''} Times in the file are {page.operator.csvDialect === 'plain'
+        ? 'UTC'
+        : `in ${currentZone()}`}.
     </p>
   {/if}
   <div class="toolbar">

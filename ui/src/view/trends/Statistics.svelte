@@ -1,6 +1,6 @@
 <!-- The maximum, minimum, mean and standard deviation of each curve over the displayed span. -->
 <script lang="ts">
-  import { statsOf } from '../../data/series';
+  import { type Span, statsOf } from '../../data/series';
   import { formatTagValue, formatUnit } from '../../format/number';
   import { formatClock, formatDay } from '../../format/time';
   import type { AppState } from '../../state/page.svelte';
@@ -23,12 +23,17 @@
 
   const rows = $derived(traces.map((trace) => ({ ...trace, stats: statsOf(trace.series.rows) })));
   const formatTime = $derived(lengthMs >= DAY ? formatDay : formatClock);
+
+  function describeTime({ from, to }: Span): string {
+    const [start, end] = [formatTime(from), formatTime(Math.max(from, to - 1))];
+    return start === end ? `at ${start}` : `at ${start} to ${formatTime(to)}`;
+  }
 </script>
 
-{#snippet statCell(text: string, unit: string, at?: number)}
+{#snippet statCell(text: string, unit: string, at?: Span)}
   <td>
     <span><b>{text}</b> <span class="beside">{formatUnit(unit)}</span></span>
-    {#if at !== undefined}<span class="quiet small">at {formatTime(at)}</span>{/if}
+    {#if at !== undefined}<span class="quiet small">{describeTime(at)}</span>{/if}
   </td>
 {/snippet}
 

@@ -12,6 +12,8 @@ export interface XyAxis {
 
 export interface XyCurve {
   name: string;
+  /** The number that `name` already has. Without it, the curves are numbered in their order. */
+  mark?: string | undefined;
   /** A point with NaN breaks the line, and so does one that a logarithmic axis cannot show. */
   x: readonly number[];
   y: readonly number[];
@@ -128,9 +130,10 @@ export function paintXy(
     else paintCurve(context, pixels);
     if (curves.length === 1) return;
     // Each curve is numbered at its last point, so that colour is not the only sign.
-    context.fillText(`${i + 1}: ${curves[i]?.name}`, layout.area.left, LINE * (i + 0.5));
+    const { name = '', mark } = curves[i] ?? {};
+    context.fillText(mark ? name : `${i + 1}: ${name}`, layout.area.left, LINE * (i + 0.5));
     const last = pixels.findLast(Boolean);
-    if (last) context.fillText(`${i + 1}`, last[0] + 3 * DOT_RADIUS, last[1] - LINE / 2);
+    if (last) context.fillText(mark ?? `${i + 1}`, last[0] + 3 * DOT_RADIUS, last[1] - LINE / 2);
   });
 }
 

@@ -1,6 +1,6 @@
 <!-- The settings of a trend card: its traces with their axes, and its period. -->
 <script lang="ts">
-  import { formatAge } from '../../../format/time';
+  import { formatDuration } from '../../../format/time';
   import type { Card, Trace } from '../../../gen/labkeeper/v1/screen_pb.js';
   import type { AppState } from '../../../state/page.svelte';
   import Check from '../../parts/Check.svelte';
@@ -94,7 +94,7 @@
   >
     {#each WINDOWS as { name, ms } (name)}<option value={ms / 1_000}>{name}</option>{/each}
     {#if !WINDOWS.some(({ ms }) => ms === windowS * 1_000)}<option value={windowS}
-        >{formatAge(windowS * 1_000)}</option
+        >{formatDuration(windowS * 1_000)}</option
       >{/if}
   </select>
 </label>
