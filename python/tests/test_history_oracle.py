@@ -258,16 +258,21 @@ class Answers:
         starts = [round(slot_of(row["time"])) for row in rows if row["min"]]
         interval = statistics.mode(later - start for start, later in itertools.pairwise(starts))
 
-        actual = {}
-        for row in rows:
-            if row["value"]:
-                extremes = [float(row[name] or row["value"]) for name in ("min", "max")]
-                key = (slot_of(row["time"]) // interval * interval, row["unit"])
-                actual[key] = (float(row["value"]), *extremes)
+        actual, sampled = {}, set()
+        for row in filter(lambda row: row["value"], rows):
+            slot, number = slot_of(row["time"]), float(row["value"])
+            if row["min"]:
+                key = (slot // interval * interval, row["unit"])
+                actual[key] = (number, float(row["min"]), float(row["max"]))
+            else:
+                # The last interval of a unit can end at its last sample, which is then a row.
+                assert self.samples.get(slot) == (number, row["unit"]), row["time"]
+                sampled.update(range(round(slot), round(slot // interval + 1) * interval))
 
         expected = {}
         for start in range(period.start // interval * interval, period.stop, interval):
             slots = range(max(start, period.start), min(start + interval, period.stop))
+            slots = [slot for slot in slots if slot not in sampled]
             # The last sample of an import counts only at its own time.
             instants = [
                 self.samples[s] for s in slots if s in self.samples and s not in self.values
