@@ -55,6 +55,7 @@ restarted_pump = stopped_pump.act(15, Kind.RUN, "start")
 isolated_pump = pump.configure("devices.d", on_lease_loss="safe").takeover(10, 18, Kind.ISOLATE)
 
 moving = made_safe.configure("devices.d.tags.main", stop="halt", done="done").shows(2, "done", 0)
+jammed = moving.configure("devices.d.tags.main", verify={"timeout": "4s"})
 preset = Story().act(1, Kind.PRESET, "", rows={"main": 50, "second": 40, "third": 30})
 tripped_preset = preset.takes(1.5, 50).trip(4.5).takes(5.1, 0)
 
@@ -118,7 +119,7 @@ PAIRS = [
     ("trip_writes_safe", made_safe, tripped.logs(5.5, Logged.DISPLACED, 0)),
     ("trip_undoes_reset", reset_in_trip.takes(21.5, 0), reset_in_trip),
     ("lease_loss_writes_safe", isolated.takes(14.5, 0), isolated),
-    ("not_safe_alarm", moving.pages(14, NOT_SAFE), moving),
+    ("not_safe_alarm", jammed.pages(14, NOT_SAFE), jammed),
     (
         "not_safe_alarm",
         tripped.pages(3, NOT_SAFE),
@@ -172,6 +173,7 @@ EXCUSED = {
     ),
     "a setpoint after the trip": ("ramp_outlasts_trip", released.set(16, 30).takes(16.5, 30)),
     "a stalled ramp": ("ramp_is_quiet", watched.stalls(5, 9).pages(9, "east/d/main/off")),
+    "a move that may take long to start": ("not_safe_alarm", moving),
     "a ramp that progresses": ("not_safe_alarm", discharged),
     "a late first reading": ("alarm_has_cause", tripped.stalls(-1, 6).pages(5, TRIPPED)),
     "a defeat": ("trip_writes_safe", tripped.act(5, Kind.DEFEAT, "door", lasts_s=60)),

@@ -7,12 +7,13 @@ from record import Entry, Logged
 
 from .causes import leads_to
 from .evidence import ACKNOWLEDGED, PATIENCE_S, REACTION_S, Evidence, Verdict, free_until
-from .settings import Output
+from .settings import POSITION_TIMEOUT_S_MAX, Output
 from .trips import Trip, certain_trips, forced_outputs, is_fresh, lost_leases
 
 NOT_SAFE = "system/not-safe/"
 # The documented delay of the alarm `not-safe`.
 NOT_SAFE_DELAY_S = 3
+FIRST_PROGRESS_S_MAX = 60
 
 
 def trip_writes_safe(evidence: Evidence) -> Iterator[Verdict]:
@@ -74,7 +75,9 @@ def trip_stops_move(evidence: Evidence) -> Iterator[Verdict]:
 def not_safe_alarm(evidence: Evidence) -> Iterator[Verdict]:
     """A forced output raises `not-safe` while its value, readback or `done` denies that it is."""
     for trip, output in forced_outputs(evidence):
-        deadline = evidence.after(trip.start, NOT_SAFE_DELAY_S + PATIENCE_S)
+        deadline = evidence.after(
+            trip.start, _first_progress_s(evidence, trip, output) + PATIENCE_S
+        )
         if deadline > trip.end or not evidence.is_controlled(trip.start, deadline):
             continue
 
@@ -95,6 +98,19 @@ def not_safe_alarm(evidence: Evidence) -> Iterator[Verdict]:
         if is_denied:
             holds = evidence.is_announced(NOT_SAFE, trip.start)
             yield Verdict(trip.start, holds, f"{output.name} raises not-safe")
+
+
+def _first_progress_s(evidence: Evidence, trip: Trip, output: Output) -> float:
+    """A device that has the safe value and reports a move gets the time that its tag declares."""
+    end = evidence.after(trip.start, NOT_SAFE_DELAY_S + PATIENCE_S)
+    has_safe_value = not output.is_on(evidence.value(output.name, end))
+    done = evidence.reads("done", trip.settled, end)
+    is_moving = "done" in output.keys and all(reading.value == 0 for reading in done)
+    if not has_safe_value or not is_moving:
+        return NOT_SAFE_DELAY_S
+
+    limit_s = FIRST_PROGRESS_S_MAX if output.position == output.name else POSITION_TIMEOUT_S_MAX
+    return max(NOT_SAFE_DELAY_S, min(output.verify_timeout_s, limit_s))
 
 
 def lease_loss_writes_safe(evidence: Evidence) -> Iterator[Verdict]:

@@ -86,10 +86,14 @@ class Output:
         return self.keys.get("verify", {}).get("readback", self.name)
 
     @property
+    def verify_timeout_s(self) -> float:
+        default = "1h" if "done" in self.keys else "2s"
+        return seconds(self.keys.get("verify", {}).get("timeout", default))
+
+    @property
     def position(self) -> str:
         """The tag that shows where the output is."""
-        timeout_s = seconds(self.keys.get("verify", {}).get("timeout", "0s"))
-        default = self.readback if timeout_s <= POSITION_TIMEOUT_S_MAX else self.name
+        default = self.readback if self.verify_timeout_s <= POSITION_TIMEOUT_S_MAX else self.name
         return str(self.keys.get("position", default))
 
     @property
