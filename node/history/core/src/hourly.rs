@@ -180,6 +180,24 @@ fn text_rows(all: &Rows, gaps: &[Gap], from_ms: i64) -> Rows {
     rows
 }
 
+/// Returns whether a part has a rollup in the hour of `row_ms`, and a chunk that lasts until
+/// `midnight_ms`. The last value of an import that has ended earlier does not hold.
+fn has_rollup_until(part: &TagPart<'_>, row_ms: i64, midnight_ms: i64) -> bool {
+    let hour_start_ms = row_ms.div_euclid(HOUR_MS) * HOUR_MS;
+    let has_row = part.pieces.iter().any(|piece| {
+        let times_ms = &piece.rows.time_ms;
+        let first = times_ms.partition_point(|time_ms| *time_ms < hour_start_ms);
+        times_ms
+            .get(first)
+            .is_some_and(|time_ms| *time_ms < midnight_ms)
+    });
+
+    let mut chunks = chunks_before(part, midnight_ms);
+    let is_at_end =
+        |chunk: &ChunkInfo<'_>| (midnight_ms - chunk.to_ms).abs() <= BEFORE_MIDNIGHT_MS_MAX;
+    part.is_hourly && has_row && chunks.any(is_at_end)
+}
+
 /// Adds the value that holds from an hourly rollup as a sample, wherever samples follow the rollups
 /// before `to_ms`.
 pub(crate) fn continue_rollups(
@@ -219,8 +237,15 @@ pub(crate) fn continue_rollups(
         }
 
         // An import can also start in the middle of a rollup, which then has no value for it.
-        let is_at_end = rows.end(row) - start_ms <= BEFORE_MIDNIGHT_MS_MAX
-            || chunks(true).map(|chunk| chunk.to_ms + 1).max() == Some(start_ms);
+        let is_at_midnight = rows.end(row) - start_ms <= BEFORE_MIDNIGHT_MS_MAX;
+        let is_at_end = if is_at_midnight {
+            let row_ms = rows.time_ms[row];
+            parts
+                .iter()
+                .any(|part| has_rollup_until(part, row_ms, start_ms))
+        } else {
+            chunks(true).map(|chunk| chunk.to_ms + 1).max() == Some(start_ms)
+        };
         let is_in_gap = gaps
             .iter()
             .any(|gap| (gap.from_ms..gap.to_ms).contains(&start_ms));

@@ -6,7 +6,7 @@
 //!   imported         x x x x x x
 //! ```
 
-use crate::files::day_of;
+use crate::files::{DAY_MS, day_of};
 use crate::gap::Gap;
 use crate::gap_set::GapSet;
 use crate::query::{ChunkInfo, SampleRun, TagPart, TagPiece};
@@ -212,17 +212,19 @@ pub fn recorded_since_ms(imported: &[TagPart<'_>], from_ms: i64) -> i64 {
     earlier.max().unwrap_or(from_ms)
 }
 
-/// Returns whether an import has a value at `from_ms`, but its sample is in none of these parts.
+/// Returns whether an import has a value at `from_ms`, but its sample may be in none of these parts.
+/// They have all rows since the start of the previous day, but only some earlier ones.
 pub fn lacks_start_value(imported: &[TagPart<'_>], from_ms: i64) -> bool {
+    let complete_since_ms = (day_of(from_ms) - 1).saturating_mul(DAY_MS);
+    let has_recent_row = |TagPiece { rows, .. }: &TagPiece<'_>| {
+        let earlier = &rows.time_ms[..rows.time_ms.partition_point(|row_ms| *row_ms <= from_ms)];
+        earlier
+            .last()
+            .is_some_and(|row_ms| *row_ms >= complete_since_ms)
+    };
+
     let mut pieces = imported.iter().flat_map(|part| &part.pieces);
-    let has_earlier_row = pieces.any(|piece| {
-        piece
-            .rows
-            .time_ms
-            .first()
-            .is_some_and(|first| *first <= from_ms)
-    });
-    !has_earlier_row && covers(imported, from_ms)
+    !pieces.any(has_recent_row) && covers(imported, from_ms)
 }
 
 fn covers(imported: &[TagPart<'_>], time_ms: i64) -> bool {

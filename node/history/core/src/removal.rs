@@ -56,25 +56,9 @@ impl<'c> Removals<'c> {
             self.remove_rows(piece.rows.to_mut(), &spans, file);
         }
 
-        for chunk in part
-            .chunks
-            .iter()
-            .filter(|chunk| chunk.is_recorded && chunk.span.inputs.is_some())
-        {
-            for (removal, period) in self.later_than(chunk) {
-                let removed = ChunkInfo {
-                    from_ms: chunk.from_ms.max(period.from_ms),
-                    to_ms: chunk.to_ms.min(period.to_ms - 1),
-                    ..*chunk
-                };
-                if removed.from_ms <= removed.to_ms {
-                    part.removed.push((removed, removal.inputs));
-                }
-            }
+        for chunk in std::mem::take(&mut part.chunks) {
+            self.cut(chunk, part);
         }
-
-        let chunks = std::mem::take(&mut part.chunks).into_iter();
-        part.chunks = chunks.flat_map(|chunk| self.cut(chunk)).collect();
     }
 
     /// Removes the rows that are taken back. They belong to the chunks `origins` of `file`.
@@ -106,40 +90,60 @@ impl<'c> Removals<'c> {
         rows.remove_ranges(&ranges);
     }
 
-    /// Returns the removals that rank above an imported chunk, on its days.
+    /// Returns the removals that rank above an imported chunk, on its days, earliest first.
     fn later_than(&self, chunk: &ChunkInfo<'_>) -> Vec<(&'c ChunkSpan, &'c RemovedPeriod)> {
         let days = self.0.range(day_of(chunk.from_ms)..=day_of(chunk.to_ms));
-        days.flat_map(|(_, removals)| removals.iter().copied())
+        let mut later: Vec<_> = days
+            .flat_map(|(_, removals)| removals.iter().copied())
             .filter(|(removal, _)| chunk.span.is_imported() && chunk.span.key() < removal.key())
-            .collect()
+            .collect();
+
+        later.sort_by_key(|(removal, _)| removal.key());
+        later
     }
 
-    /// Returns the parts of a chunk's time that remain.
-    fn cut<'p>(&self, chunk: ChunkInfo<'p>) -> Vec<ChunkInfo<'p>> {
-        let mut parts = vec![chunk];
-        for (_, period) in self.later_than(&chunk) {
-            let remainders = |part: ChunkInfo<'p>| {
-                let before = (part.from_ms < period.from_ms).then(|| ChunkInfo {
-                    to_ms: part.to_ms.min(period.from_ms),
-                    ..part
-                });
-                let after = (period.to_ms <= part.to_ms).then(|| ChunkInfo {
-                    from_ms: part.from_ms.max(period.to_ms),
-                    ..part
-                });
-                before.into_iter().chain(after)
+    /// Adds to `into` which parts of a chunk's time remain, and which are removed.
+    fn cut<'p>(&self, chunk: ChunkInfo<'p>, into: &mut TagPart<'p>) {
+        let is_in_rollups = chunk.is_recorded && chunk.span.inputs.is_some();
+
+        // The chunk includes its last millisecond.
+        let whole = chunk.from_ms..chunk.to_ms + 1;
+        let mut remaining = vec![whole];
+        for (removal, period) in self.later_than(&chunk) {
+            // A second removal of the same time changes nothing.
+            for part in remaining.iter().filter(|_| is_in_rollups) {
+                let removed = ChunkInfo {
+                    from_ms: part.start.max(period.from_ms),
+                    to_ms: part.end.min(period.to_ms) - 1,
+                    ..chunk
+                };
+                if removed.from_ms <= removed.to_ms {
+                    into.removed.push((removed, removal.inputs));
+                }
+            }
+
+            let remainders = |part: Range<i64>| {
+                let before = part.start..part.end.min(period.from_ms);
+                [before, part.start.max(period.to_ms)..part.end]
             };
-            parts = parts.into_iter().flat_map(remainders).collect();
+            remaining = remaining.into_iter().flat_map(remainders).collect();
+            remaining.retain(|part| !part.is_empty());
         }
 
+        // A value holds until the removed time begins.
+        into.chunks.extend(remaining.iter().map(|part| ChunkInfo {
+            from_ms: part.start,
+            to_ms: part.end.min(chunk.to_ms),
+            ..chunk
+        }));
+
         // The chunk still gives its part a rank.
-        if parts.is_empty() {
-            parts.push(ChunkInfo {
+        if remaining.is_empty() {
+            into.chunks.push(ChunkInfo {
                 is_recorded: false,
                 ..chunk
             });
         }
-        parts
     }
 }
 

@@ -138,13 +138,22 @@ impl Planner<'_> {
         tag: &str,
         period: &Range<i64>,
     ) -> Result<QueryResult, RemovalError> {
+        Ok(resolve(self.read_parts(sources, tag, period)?, period))
+    }
+
+    fn read_parts<'s>(
+        &self,
+        sources: &'s SourceSet,
+        tag: &str,
+        period: &Range<i64>,
+    ) -> Result<Vec<TagPart<'s>>, RemovalError> {
         let mut rows_left = self.rows_max;
         let parts = sources
             .scan(false)
             .parts(self.recorder, tag, period.start, period.end, &mut rows_left)
             .ok_or(TooManyRows)?;
         sources.check()?;
-        Ok(resolve(parts, period))
+        Ok(parts)
     }
 
     /// Returns a tag's recorded history on the days that have lost some of their samples.
@@ -179,12 +188,22 @@ impl Planner<'_> {
         let mut length_ms = HOUR_MS;
         loop {
             let period = from_ms..from_ms + length_ms;
-            let imported = self.read(&import_segment(self.segment), tag, &period)?;
+            let time = (period.start, period.end);
+            let storage_name = import_segment(self.segment);
+            let sources = self
+                .recorder
+                .find_sources(&storage_name, time, 0, &|_| true);
+            let parts = self.read_parts(&sources, tag, &period)?;
 
-            let rows_ms = imported.runs.iter().flat_map(|run| &run.rows.time_ms);
-            let gaps_ms = imported.gaps.iter().map(|gap| &gap.from_ms);
-            if let Some(end_ms) = rows_ms.chain(gaps_ms).filter(|ms| **ms >= from_ms).min() {
-                return Ok(*end_ms);
+            // Only stored rows count. A result also has one for the value that holds from a rollup.
+            let pieces = parts.iter().flat_map(|part| &part.pieces);
+            let rows_ms = pieces.flat_map(|piece| piece.rows.time_ms.iter().copied());
+            let row_ms = rows_ms.filter(|time_ms| period.contains(time_ms)).min();
+
+            let gaps = resolve(parts, &period).gaps;
+            let gap_ms = gaps.first().map(|gap| gap.from_ms);
+            if let Some(end_ms) = row_ms.into_iter().chain(gap_ms).min() {
+                return Ok(end_ms);
             }
 
             from_ms = period.end;

@@ -1,7 +1,7 @@
 //! Compares the history's answers with a reference, in random weeks of virtual time.
 //!
 //! The reference is a plain list of samples, and shares no code with the history. `LABKEEPER_SEEDS`
-//! selects the seeds, as FROM..TO.
+//! selects the seeds, as a list such as 7,100..200.
 
 mod questions;
 mod reference;
@@ -15,10 +15,12 @@ use rand::{RngExt as _, SeedableRng as _};
 /// Questions take most of the time, and a wrong answer usually lasts for several events. More weeks
 /// therefore find more faults than more questions in each.
 const QUESTIONS_PER_EVENT: f64 = 0.3;
+/// Each of these has found a fault.
+const SEEDS: [u64; 7] = [9, 119, 163, 287, 556, 678, 1574];
 
 #[test]
 fn answers_agree_with_the_reference() {
-    let failures: Vec<String> = seeds(0..7)
+    let failures: Vec<String> = seeds(SEEDS)
         .into_iter()
         .filter_map(first_difference)
         .collect();

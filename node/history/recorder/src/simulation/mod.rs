@@ -27,8 +27,11 @@ pub(crate) fn seeds(usual: impl IntoIterator<Item = u64>) -> Vec<u64> {
         return usual.into_iter().collect();
     };
 
-    let (from, to) = text.split_once("..").expect("FROM..TO");
-    (number(from)..number(to)).collect()
+    let range = |item: &str| match item.split_once("..") {
+        Some((from, to)) => number(from)..number(to),
+        None => number(item)..number(item) + 1,
+    };
+    text.split(',').flat_map(range).collect()
 }
 
 #[test]
