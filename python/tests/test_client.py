@@ -1,6 +1,7 @@
 """The client against a real node and simulated devices."""
 
 import asyncio
+import gc
 import json
 import math
 import multiprocessing
@@ -379,13 +380,14 @@ def test_wide_csv_of_the_cli_agrees_with_the_wide_frame(site, lab, tmp_path):
     }
 
 
+@pytest.mark.filterwarnings("ignore::ResourceWarning")
 def test_asyncio_has_the_same_api_and_survives_cancellation_and_a_new_loop(site, lab):
     assert {name for name in dir(labkeeper.Lab) if name[0] != "_"} == {
         name for name in dir(labkeeper.aio.Lab) if name[0] != "_"
     }
     client = labkeeper.aio.connect(site.endpoints, actor="cid", timeout=60)
 
-    async def main():
+    async def main(client):
         async with client.control("furnace/rack"):
             assert [holder.name for holder in lab.holders()] == ["cid"]
             with pytest.raises(TimeoutError):
@@ -397,8 +399,14 @@ def test_asyncio_has_the_same_api_and_survives_cancellation_and_a_new_loop(site,
         assert not await client.holders() and (await client.history(LEVEL)).tags == (LEVEL,)
 
     for _ in range(2):
-        asyncio.run(main())
+        asyncio.run(main(client))
     lab.set(LEVEL, 0)
+
+    # Only the garbage collector can close the connections of an ended loop. Its warnings must not
+    # reach a later test. The first collection frees the client, and the second its connections.
+    del client
+    gc.collect()
+    gc.collect()
 
 
 def test_command_is_in_doubt_at_a_frozen_node_but_not_at_a_dead_one(site, lab):
