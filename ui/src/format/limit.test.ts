@@ -34,5 +34,6 @@ it('describes the other alarm types', () => {
   expect(limit({ type: 'deviation', limit: 2 }, 0, 'K')).toBe('more than 2 K from its setpoint');
   expect(limit({ type: 'rate', limit: 0.5 }, 0, 'K')).toBe('more than 0.5 K a second');
   expect(limit({ type: 'stale', timeMs: 60_000n })).toBe('no reading for 1 min');
+  expect(limit({ type: 'stale', timeMs: 5_400_000n })).toBe('no reading for 1 h 30 min');
   expect(limit({ type: 'changed' })).toBe('');
 });

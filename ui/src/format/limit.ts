@@ -4,7 +4,7 @@ import { formatValue } from '../command/entry';
 import type { Bound } from '../data/bands';
 import type { Alarm } from '../gen/labkeeper/v1/site_pb.js';
 import { formatBound, formatUnit } from './number';
-import { formatAge } from './time';
+import { formatSpan } from './time';
 
 /** A limit, and on which side of it the value is. */
 export type ExceededLimit = Pick<Bound, 'at' | 'side'>;
@@ -52,7 +52,7 @@ export function describeLimit(alarm: Alarm, value: number, unit = '', isActive =
     case 'equals':
       return `is ${formatValue(alarm.value)}`;
     case 'stale':
-      return `no reading for ${formatAge(Number(timeMs))}`;
+      return `no reading for ${formatSpan(Number(timeMs))}`;
     case 'expression':
       return alarm.expr;
     default:
