@@ -17,7 +17,7 @@ impl QueryResult {
     /// Returns the interval of a rollup that has time both before and after `time_ms`.
     pub fn rollup_across(&self, time_ms: i64) -> Option<Range<i64>> {
         self.runs.iter().find_map(|SampleRun { rows, .. }| {
-            let earlier = rows.time_ms.partition_point(|row_ms| *row_ms < time_ms);
+            let earlier = rows.first_row_from(time_ms);
             let (row, rollup) = rows.rollups.range(..earlier).next_back()?;
             let end_ms = rows.end(*row);
             (time_ms < end_ms).then(|| end_ms - rollup.interval_ms..end_ms)
@@ -27,7 +27,7 @@ impl QueryResult {
     /// Returns whether the result has a rollup that reaches into a period.
     pub fn has_rollup_in(&self, period: &Range<i64>) -> bool {
         self.runs.iter().any(|SampleRun { rows, .. }| {
-            let earlier = rows.time_ms.partition_point(|row_ms| *row_ms < period.end);
+            let earlier = rows.first_row_from(period.end);
             let latest = rows.rollups.range(..earlier).next_back();
             latest.is_some_and(|(row, _)| rows.end(*row) > period.start)
         })
@@ -37,10 +37,8 @@ impl QueryResult {
     pub fn part(&self, period: &Range<i64>) -> Self {
         let mut runs = vec![];
         for SampleRun { unit, kind, rows } in &self.runs {
-            let first_row_from =
-                |time_ms: i64| rows.time_ms.partition_point(|row_ms| *row_ms < time_ms);
-            let with_value_before =
-                first_row_from(period.start).saturating_sub(1)..first_row_from(period.end);
+            let within = rows.within(period);
+            let with_value_before = within.start.saturating_sub(1)..within.end;
 
             let mut part = Rows::default();
             part.extend(rows, with_value_before);
@@ -89,10 +87,9 @@ impl QueryResult {
     }
 
     /// Appends the rows of a run whose times lie in a period.
-    fn append_rows(&mut self, mut run: SampleRun, period: Range<i64>) {
+    pub(crate) fn append_rows(&mut self, mut run: SampleRun, period: Range<i64>) {
         let all: Rows = std::mem::take(&mut run.rows);
-        let first_row_from = |time_ms: i64| all.time_ms.partition_point(|row_ms| *row_ms < time_ms);
-        let rows = first_row_from(period.start)..first_row_from(period.end);
+        let rows = all.within(&period);
         if rows.is_empty() {
             return;
         }

@@ -25,25 +25,40 @@ const BEFORE_MIDNIGHT_MS_MAX: i64 = 1_000;
 
 /// Returns the parts of a file's period that belong to no chunk of another file. `parts` has all
 /// chunks of that period.
-pub fn own_periods<'p>(
-    parts: impl Iterator<Item = &'p TagPart<'p>>,
+pub fn own_periods(
+    parts: &[TagPart<'_>],
     is_own: impl Fn(&ChunkSpan) -> bool,
     period: Range<i64>,
 ) -> Vec<Range<i64>> {
-    let mut changes = vec![];
-    for chunk in parts
-        .flat_map(|part| &part.chunks)
-        .filter(|chunk| chunk.is_recorded)
-    {
-        let span = chunk.span;
-        let rank = (!span.is_imported(), span.key(), is_own(span));
+    let chunks = parts.iter().flat_map(|part| &part.chunks);
+    let recorded = chunks.filter(|chunk| chunk.is_recorded && !chunk.span.is_imported());
+    let starts_ms: BTreeSet<i64> = recorded.map(|chunk| chunk.from_ms).collect();
 
-        // A chunk's start is the last millisecond of the previous one, unless an import begins there.
-        let is_continued = !span.is_imported() || day_of(chunk.from_ms) < day_of(chunk.to_ms);
-        let from_ms = (chunk.from_ms + i64::from(is_continued)).max(period.start);
-        let to_ms = (chunk.to_ms + 1).min(period.end);
-        if from_ms < to_ms {
-            changes.extend([(from_ms, Some(rank)), (to_ms, Some(rank))]);
+    let mut changes = vec![];
+    for part in parts {
+        let has_row_at = |time_ms: i64| {
+            let mut times_ms = part.pieces.iter().map(|piece| &piece.rows.time_ms);
+            times_ms.any(|times_ms| times_ms.binary_search(&time_ms).is_ok())
+        };
+
+        for chunk in part.chunks.iter().filter(|chunk| chunk.is_recorded) {
+            let span = chunk.span;
+            let rank = (!span.is_imported(), span.key(), is_own(span));
+
+            // A chunk's start is the last millisecond of the previous one, unless an import begins
+            // there.
+            let is_continued = !span.is_imported() || day_of(chunk.from_ms) < day_of(chunk.to_ms);
+            let from_ms = (chunk.from_ms + i64::from(is_continued)).max(period.start);
+
+            // The gap after a recording starts in its last millisecond. An import that fills this
+            // gap must leave nothing behind when it is removed.
+            let has_last_ms =
+                span.is_imported() || starts_ms.contains(&chunk.to_ms) || has_row_at(chunk.to_ms);
+            let to_ms = (chunk.to_ms + i64::from(has_last_ms)).min(period.end);
+
+            if from_ms < to_ms {
+                changes.extend([(from_ms, Some(rank)), (to_ms, Some(rank))]);
+            }
         }
     }
     changes.push((period.end, None));
@@ -144,10 +159,9 @@ impl QueryResult {
 
 /// Returns the rollups of a period. The last one has the value at its end.
 fn roll_up_period(all: &Rows, gaps: &[Gap], period: Range<i64>) -> Rows {
-    let first_row_from = |time_ms: i64| all.time_ms.partition_point(|row_ms| *row_ms < time_ms);
-    let mut first = first_row_from(period.start + 1).saturating_sub(1);
+    let mut first = all.first_row_from(period.start + 1).saturating_sub(1);
     // The period can start within the last rollup of an expired day, which must not count twice.
-    let end = first_row_from(period.end);
+    let end = all.first_row_from(period.end);
     while first < end && all.rollups.contains_key(&first) {
         first += 1;
     }
@@ -169,7 +183,7 @@ fn roll_up_period(all: &Rows, gaps: &[Gap], period: Range<i64>) -> Rows {
 /// Returns the rows from `from_ms` on, because text keeps its changes. A setpoint may have none for
 /// months, and is then repeated, so that a query finds it.
 fn text_rows(all: &Rows, gaps: &[Gap], from_ms: i64) -> Rows {
-    let first = all.time_ms.partition_point(|time_ms| *time_ms < from_ms);
+    let first = all.first_row_from(from_ms);
     let mut rows = Rows::default();
     rows.extend(all, first..all.len());
 

@@ -15,6 +15,7 @@ use crate::rows::Rows;
 use crate::stored_value::QualityByte;
 use crate::trend::HOUR_MS;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 /// Overlays imported parts, given in import order, on the runs and gaps of `from <= time < to`.
 pub(crate) fn apply(
@@ -42,7 +43,7 @@ pub(crate) fn apply(
         // If a part ends before the range starts, only its last value can still be in effect.
         let ends_before_range = part.chunks.iter().all(|chunk| chunk.span.to_ms < from_ms);
         for TagPiece { unit, kind, rows } in &part.pieces {
-            let until = rows.time_ms.partition_point(|time| *time < to_ms);
+            let until = rows.first_row_from(to_ms);
             if until == 0 {
                 continue;
             }
@@ -212,6 +213,16 @@ pub fn recorded_since_ms(imported: &[TagPart<'_>], from_ms: i64) -> i64 {
     earlier.max().unwrap_or(from_ms)
 }
 
+/// Returns whether a reading that is not bad lies in a period. It ends an imported value, so earlier
+/// readings do not matter.
+pub fn has_usable_reading(recorded: &[TagPart<'_>], period: Range<i64>) -> bool {
+    let mut pieces = recorded.iter().flat_map(|part| &part.pieces);
+    pieces.any(|TagPiece { rows, .. }| {
+        let qualities = &rows.quality_byte[rows.within(&period)];
+        qualities.iter().any(|quality| !quality.is_bad())
+    })
+}
+
 /// Returns whether an import has a value at `from_ms`, but its sample may be in none of these parts.
 /// They have all rows since the start of the previous day, but only some earlier ones.
 pub fn lacks_start_value(imported: &[TagPart<'_>], from_ms: i64) -> bool {
@@ -249,7 +260,7 @@ pub(crate) fn sample_times<'p>(parts: &'p [TagPart<'_>]) -> impl Iterator<Item =
 
 /// Removes the bad readings that would end an imported value within its import. The recorder
 /// repeats a bad reading, so an import could otherwise not fill the outage of a sensor.
-fn drop_bad_readings(imported: &[TagPart<'_>], recorded: &mut [SampleRun]) {
+pub(crate) fn drop_bad_readings(imported: &[TagPart<'_>], recorded: &mut [SampleRun]) {
     let is_bad_sample = |rows: &Rows, row: usize| {
         rows.quality_byte[row].is_bad() && !rows.rollups.contains_key(&row)
     };

@@ -22,7 +22,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-pub use overlay::{lacks_start_value, recorded_since_ms};
+pub use overlay::{has_usable_reading, lacks_start_value, recorded_since_ms};
 
 /// How old the newest record may be before the time since then is a gap. An owner writes a record
 /// at least every ten seconds, even without new samples, and replication takes a second or two.
@@ -278,7 +278,7 @@ fn assemble(
                 });
             }
 
-            let until = rows.time_ms.partition_point(|time| *time < until_ms);
+            let until = rows.first_row_from(until_ms);
             if let (Some(run), true) = (runs.last_mut(), until > 0) {
                 if ends_before_range {
                     run.rows = Rows::default();
@@ -483,7 +483,7 @@ pub(crate) fn trim_runs(runs: &mut Vec<SampleRun>, from_ms: i64, gaps: &[Gap]) {
 /// at that time.
 fn trim_start(rows: &mut Rows, from_ms: i64, gaps: &[Gap]) {
     rows.sort_and_dedup();
-    let first = rows.time_ms.partition_point(|time| *time < from_ms);
+    let first = rows.first_row_from(from_ms);
     let Some(last) = first.checked_sub(1) else {
         return;
     };

@@ -163,9 +163,7 @@ impl RemovalEffect {
     /// Counts the rows of a period. `imported` has no recorded rows.
     pub fn count_rows(&mut self, imported: &QueryResult, period: &Range<i64>) {
         for rows in imported.runs.iter().map(|run| &run.rows) {
-            let first_row_from =
-                |time_ms: i64| rows.time_ms.partition_point(|row_ms| *row_ms < time_ms);
-            let range = first_row_from(period.start)..first_row_from(period.end);
+            let range = rows.within(period);
             if range.is_empty() {
                 continue;
             }

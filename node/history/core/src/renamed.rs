@@ -1,9 +1,13 @@
 //! Joins the history of a renamed tag. The history under the former name precedes the history under
 //! the current name.
 
-use crate::gap::{Gap, normalize_gaps};
-use crate::query::{QueryResult, SampleRun};
-use crate::rollup_overlay::{Extent, RollupsByHour, hours_outside_gaps, overlay_rows};
+use crate::gap::{Gap, GapDetail, GapReason, normalize_gaps};
+use crate::overlay;
+use crate::query::{ChunkInfo, QueryResult, SampleRun, TagPart, TagPiece, trim_runs};
+use crate::record::Loss;
+use crate::span::ChunkSpan;
+use std::borrow::Cow;
+use std::ops::Range;
 
 impl QueryResult {
     /// Returns the timestamp of the first sample, or `None` if there are no samples.
@@ -14,14 +18,14 @@ impl QueryResult {
             .min()
     }
 
-    /// Returns whether the rows of two results are interleaved.
-    pub fn overlaps(&self, other: &Self) -> bool {
-        self.runs.iter().any(|run| {
-            other
-                .runs
-                .iter()
-                .any(|other| run.rows.overlaps(&other.rows))
-        })
+    /// Returns the first time from `from_ms` on that has a row or lies in no gap.
+    pub fn first_covered_ms(&self, mut from_ms: i64) -> i64 {
+        for gap in &self.gaps {
+            if gap.from_ms <= from_ms {
+                from_ms = from_ms.max(gap.to_ms);
+            }
+        }
+        from_ms.min(self.first_sample_ms().unwrap_or(i64::MAX))
     }
 
     /// Prepends the result for a former name, which covers `from <= time < at`. With a `factor`,
@@ -43,59 +47,84 @@ impl QueryResult {
                 .for_each(|run| convert(run, factor, unit, kind));
         }
 
-        let first_ms = self
-            .first_sample_ms()
-            .unwrap_or(at_ms)
-            .max(from_ms)
-            .min(at_ms);
-        let gaps_of_both = self.gaps.iter().chain(&former.gaps);
-        let gaps_of_both = gaps_of_both.map(|gap| gap.from_ms..gap.to_ms);
-        let ends_ms = self.runs.iter().map(|run| run.rows.time_range().end);
-        let end_ms = ends_ms.max().unwrap_or(first_ms);
-        let until_ms = end_ms.clamp(first_ms, at_ms);
-        let overlapping_hours = hours_outside_gaps(first_ms..until_ms, gaps_of_both);
-        let extent = Extent {
-            from_ms: first_ms,
-            to_ms: end_ms,
-            gaps: self.gaps.clone(),
-            overlapping_hours: overlapping_hours.into_iter().collect(),
+        former.overlay(&self.part(&(from_ms..at_ms)), from_ms..at_ms);
+        for run in self.runs {
+            former.append_rows(run, at_ms..i64::MAX);
+        }
+
+        former.gaps = normalize_gaps(former.gaps, from_ms, at_ms);
+        former.gaps.extend(normalize_gaps(self.gaps, at_ms, to_ms));
+        former
+    }
+
+    /// Removes the bad readings before `to_ms` that the imports under two names replace together.
+    pub fn drop_bad_readings(&mut self, imports: [&Self; 2], to_ms: i64) {
+        let spans = imports.map(|imported| imported.span_until(to_ms));
+        let parts = [0, 1].map(|index| imports[index].as_import(&spans[index]));
+        overlay::drop_bad_readings(&parts, &mut self.runs);
+    }
+
+    /// Describes the time that this result covers, as an imported chunk does.
+    fn span_until(&self, to_ms: i64) -> ChunkSpan {
+        let pause = |gap: &Gap| Loss {
+            from_ms: gap.from_ms,
+            to_ms: gap.to_ms,
+            reason: GapReason::Expired,
+            samples: 0,
+            tag: None,
         };
 
-        let mut runs = former.runs;
-        for run in self.runs {
-            match runs
-                .last_mut()
-                .filter(|last| last.unit == run.unit && last.kind == run.kind)
-            {
-                Some(last) if first_ms < at_ms && last.rows.overlaps(&run.rows) => {
-                    let mut rollups = RollupsByHour::default();
-                    let all_rows = 0..run.rows.len();
-                    overlay_rows(&mut last.rows, &mut rollups, &run.rows, all_rows, &extent);
-                }
-                Some(last) => last.rows.extend(&run.rows, 0..run.rows.len()),
-                None => runs.push(run),
-            }
+        ChunkSpan {
+            from_ms: self.first_sample_ms().unwrap_or(to_ms).min(to_ms),
+            to_ms,
+            losses: self.gaps.iter().map(pause).collect(),
+            ..ChunkSpan::default()
         }
-
-        if first_ms < at_ms {
-            runs.iter_mut().for_each(|run| sort_from(run, from_ms));
-            runs.sort_by_key(|run| run.rows.time_ms.first().copied());
-        }
-
-        let mut gaps = normalize_gaps(former.gaps.clone(), from_ms, first_ms);
-        for Gap { from_ms, to_ms, .. } in normalize_gaps(self.gaps.clone(), first_ms, at_ms) {
-            gaps.extend(normalize_gaps(former.gaps.clone(), from_ms, to_ms));
-        }
-        gaps.extend(normalize_gaps(self.gaps, at_ms, to_ms));
-
-        Self { runs, gaps }
     }
-}
 
-/// Sorts the rows, and keeps only the last of those before `from_ms`.
-fn sort_from(run: &mut SampleRun, from_ms: i64) {
-    run.rows.sort_and_dedup();
-    run.rows.keep_from(from_ms);
+    fn as_import<'r>(&'r self, span: &'r ChunkSpan) -> TagPart<'r> {
+        let chunk = ChunkInfo {
+            span,
+            from_ms: span.from_ms,
+            to_ms: span.to_ms,
+            node: "",
+            cause: "",
+            is_recorded: true,
+            tag: "",
+        };
+        let pieces = self.runs.iter().map(|run| TagPiece {
+            unit: Cow::Borrowed(&run.unit),
+            kind: Cow::Borrowed(&run.kind),
+            rows: Cow::Borrowed(&run.rows),
+        });
+
+        TagPart {
+            chunks: vec![chunk],
+            pieces: pieces.collect(),
+            ..TagPart::default()
+        }
+    }
+
+    /// Overlays the imports under a later name. They count like one import under this name.
+    fn overlay(&mut self, imported: &Self, period: Range<i64>) {
+        if imported.runs.is_empty() {
+            return;
+        }
+
+        // This name has nothing after the period that the import could overlap.
+        self.gaps.push(Gap {
+            from_ms: period.end,
+            to_ms: i64::MAX,
+            reason: GapReason::NotRecorded,
+            detail: GapDetail::None,
+        });
+        let time = (period.start, period.end);
+        let span = imported.span_until(period.end);
+        let parts = [imported.as_import(&span)];
+        overlay::apply(&[], &parts, time, &mut self.runs, &mut self.gaps);
+
+        trim_runs(&mut self.runs, period.start, &self.gaps);
+    }
 }
 
 fn convert(run: &mut SampleRun, factor: f64, unit: &str, kind: &str) {

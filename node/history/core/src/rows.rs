@@ -41,6 +41,16 @@ impl Rows {
         self.time_ms.is_empty()
     }
 
+    /// Returns the index of the first row at or after a time.
+    pub fn first_row_from(&self, time_ms: i64) -> usize {
+        self.time_ms.partition_point(|row_ms| *row_ms < time_ms)
+    }
+
+    /// Returns the indexes of the rows whose times lie in a period.
+    pub(crate) fn within(&self, period: &Range<i64>) -> Range<usize> {
+        self.first_row_from(period.start)..self.first_row_from(period.end)
+    }
+
     /// Appends a sample. It replaces the last sample if both have the same timestamp.
     pub fn push(&mut self, time_ms: i64, stored: StoredValue) {
         if self.time_ms.last() == Some(&time_ms) {
@@ -109,11 +119,6 @@ impl Rows {
             .unwrap_or(0)
     }
 
-    /// Returns whether `self` and `other` each have a row within the time range of the other.
-    pub fn overlaps(&self, other: &Self) -> bool {
-        self.has_row_in(other.time_range()) && other.has_row_in(self.time_range())
-    }
-
     /// Returns the exclusive end time of a row. A rollup ends with its interval.
     pub(crate) fn end(&self, row: usize) -> i64 {
         let time = self.time_ms[row];
@@ -127,13 +132,6 @@ impl Rows {
         self.time_ms
             .first()
             .map_or(0..0, |first| *first..self.end(self.len() - 1))
-    }
-
-    fn has_row_in(&self, time: Range<i64>) -> bool {
-        let until = self
-            .time_ms
-            .partition_point(|row_time| *row_time < time.end);
-        until > 0 && self.end(until - 1) > time.start
     }
 
     /// Appends a range of rows from `other`.
@@ -190,7 +188,7 @@ impl Rows {
 
     /// Removes the rows before `from_ms`, except for the last of them.
     pub fn keep_from(&mut self, from_ms: i64) {
-        let earlier = self.time_ms.partition_point(|time_ms| *time_ms < from_ms);
+        let earlier = self.first_row_from(from_ms);
         if earlier > 1 {
             let all = std::mem::take(self);
             self.extend(&all, earlier - 1..all.len());
@@ -254,43 +252,6 @@ mod tests {
         let mut actual = rows(&[(5, "a"), (3, "b"), (5, "c"), (9, "d")]);
         actual.sort_and_dedup();
         assert_eq!(times_and_texts(&actual), [(3, "b"), (5, "c"), (9, "d")]);
-    }
-
-    #[test]
-    fn rows_inside_a_gap_do_not_overlap_the_surrounding_rows() {
-        let hours = |hours: &[i64]| {
-            let mut rows = Rows::default();
-            let rollup = Rollup {
-                min: 1.0,
-                max: 1.0,
-                held_ms: 3.6e6,
-                interval_ms: 3_600_000,
-                last: None,
-            };
-            let mean = || StoredValue::new(Some(&Value::F64(1.0)), Quality::Good);
-            hours
-                .iter()
-                .for_each(|hour| rows.push_rollup(hour * 3_600_000, mean(), rollup));
-            rows
-        };
-        let around = hours(&[0, 1, 5, 6]);
-        let sample = |ms| rows(&[(ms, "a")]);
-        assert_eq!(
-            [hours(&[2, 4]), hours(&[7]), Rows::default()]
-                .map(|rows| rows.overlaps(&around) || around.overlaps(&rows)),
-            [false; 3]
-        );
-        assert_eq!(
-            [
-                hours(&[1, 4]),
-                hours(&[4, 5]),
-                hours(&[6]),
-                sample(7 * 3_600_000 - 1)
-            ]
-            .map(|rows| rows.overlaps(&around)),
-            [true; 4]
-        );
-        assert!(!sample(7 * 3_600_000).overlaps(&around) && sample(5).overlaps(&sample(5)));
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Decides how long each row of a resolved history holds. Trends, statistics and rollups see only
-//! these steps.
+//! Decides how long each row of a resolved history holds. Trends, statistics, rollups and tables see
+//! only these steps.
 //!
 //! ```text
 //!   rows     .     .        gap    .
@@ -25,6 +25,12 @@ pub(crate) struct Step<'r> {
     pub(crate) rollup: Option<&'r Rollup>,
 }
 
+/// Returns when a gap ends a sample's value. `gap` is the first one that ends after the sample. A
+/// sample inside a gap is valid, but only at its own time.
+pub(crate) fn held_until_ms(sample_ms: i64, gap: Option<&Gap>) -> i64 {
+    gap.map_or(i64::MAX, |gap| gap.from_ms.max(sample_ms + 1))
+}
+
 /// Returns the steps of a period. A sample holds until the next row or gap.
 pub(crate) fn steps<'r>(
     rows: &'r Rows,
@@ -43,10 +49,7 @@ pub(crate) fn steps<'r>(
         } else {
             let next_ms = rows.time_ms.get(row + 1).copied().unwrap_or(period.end);
             while gaps.next_if(|gap| gap.to_ms <= time_ms).is_some() {}
-            // A sample inside a gap is valid, but only at its own time.
-            let gap_ms = gaps
-                .peek()
-                .map_or(next_ms, |gap| gap.from_ms.max(time_ms + 1));
+            let gap_ms = held_until_ms(time_ms, gaps.peek().copied());
             next_ms.min(gap_ms).min(period.end)
         };
 

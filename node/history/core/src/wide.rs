@@ -6,7 +6,11 @@
 //! were equal, because a mean is not a reading. Python's `History.wide` follows the same rule.
 
 use crate::csv::{format_time, into_text, write_row};
+use crate::gap::{Gap, GapDetail};
+use crate::gap_set::GapSet;
 use crate::series::Series;
+use crate::steps::held_until_ms;
+use crate::trend::HOUR_MS;
 use crate::wire;
 use csv::Writer;
 use labkeeper_model::csv_escape::escape_cell;
@@ -42,9 +46,7 @@ pub struct Column {
     /// The last sample before each row, with its time. A bad sample is stored as NaN.
     samples: Vec<(i64, Cell)>,
     /// Sorted, and without overlap.
-    gaps: Vec<Range<i64>>,
-    /// The time from which all rows are samples.
-    rollups_end_ms: i64,
+    gaps: Vec<Gap>,
     /// The number of hours of which only a mean remains. Their cells are empty.
     pub hours_of_means: usize,
 }
@@ -56,19 +58,29 @@ impl Column {
             .samples
             .partition_point(|(sample_ms, _)| *sample_ms <= time_ms)]
             .last()?;
-        let latest_gap = self.gaps[..self.gaps.partition_point(|gap| gap.start <= time_ms)].last();
 
-        let is_interrupted = latest_gap.is_some_and(|gap| {
-            if *sample_ms < self.rollups_end_ms {
-                // The hour of a rollup can begin in a gap.
-                gap.end > time_ms || gap.start > *sample_ms
-            } else {
-                // A sample in a gap is valid only at its own time.
-                gap.end > *sample_ms && *sample_ms < time_ms
-            }
-        });
+        let is_held = time_ms < held_until_ms(*sample_ms, self.gap_after(*sample_ms));
         let is_nan = matches!(cell, Cell::Number(number) if number.is_nan());
-        (!is_interrupted && !is_nan).then_some(cell)
+        (is_held && !is_nan).then_some(cell)
+    }
+
+    /// Returns the first gap that ends after a time.
+    fn gap_after(&self, time_ms: i64) -> Option<&Gap> {
+        let ended = self.gaps.partition_point(|gap| gap.to_ms <= time_ms);
+        self.gaps.get(ended)
+    }
+
+    /// Returns when a rollup's value begins. One from before version 0.6 has the time of its hour,
+    /// which can lie in a gap.
+    fn start_of_rollup(&self, mut time_ms: i64) -> i64 {
+        let hour_end_ms = (time_ms.div_euclid(HOUR_MS) + 1) * HOUR_MS;
+        while let Some(gap) = self.gap_after(time_ms)
+            && gap.from_ms <= time_ms
+            && gap.to_ms < hour_end_ms
+        {
+            time_ms = gap.to_ms;
+        }
+        time_ms
     }
 }
 
@@ -188,17 +200,17 @@ impl WideTable {
             .is_none_or(|column| column.tag != message.tag)
         {
             self.check_size(self.columns.len() + 1)?;
-            let gaps = message
-                .gaps
-                .iter()
-                .map(|gap| gap.from_unix_ms..gap.to_unix_ms)
-                .collect();
+            let gaps = message.gaps.iter().map(|gap| Gap {
+                from_ms: gap.from_unix_ms,
+                to_ms: gap.to_unix_ms,
+                reason: gap.reason().into(),
+                detail: GapDetail::None,
+            });
             self.columns.push(Column {
                 tag: message.tag.clone(),
                 unit: None,
                 samples: vec![],
-                gaps,
-                rollups_end_ms: i64::MIN,
+                gaps: GapSet::new(gaps.collect()).into_vec(),
                 hours_of_means: 0,
             });
         }
@@ -225,9 +237,11 @@ impl WideTable {
         for row in rows {
             let is_mean = row.min_max.is_some_and(|(min, max)| min < max);
             column.hours_of_means += usize::from(is_mean);
-            if row.min_max.is_some() {
-                column.rollups_end_ms = row.time_ms + 1;
-            }
+            let from_ms = if row.min_max.is_some() {
+                column.start_of_rollup(row.time_ms)
+            } else {
+                row.time_ms
+            };
 
             let cell = match (row.quality, row.text) {
                 _ if is_mean => Cell::Number(f64::NAN),
@@ -236,11 +250,11 @@ impl WideTable {
                 (_, None) => Cell::Number(row.value),
             };
             if column.samples.last().is_some_and(|(time_ms, _)| {
-                first_row_showing(*time_ms) == first_row_showing(row.time_ms)
+                first_row_showing(*time_ms) == first_row_showing(from_ms)
             }) {
                 column.samples.pop();
             }
-            column.samples.push((row.time_ms, cell));
+            column.samples.push((from_ms, cell));
         }
 
         Ok(())

@@ -130,10 +130,7 @@ impl Recorder {
                     format!("{series} has more than {TAG_ROWS_MAX} samples a day"),
                 )
             };
-            let own = reader.read(series).map_err(too_many_rows)?;
-            let result = self
-                .prepend_former_names(tag, own, (from_ms, to_ms), context, options)
-                .map_err(too_many_rows)?;
+            let result = reader.read_tag(tag).map_err(too_many_rows)?;
 
             exported.lacks_records |= result
                 .gaps

@@ -2,13 +2,13 @@
 
 use crate::query::{QueryOptions, TooManyRows};
 use crate::recorder::Recorder;
-use crate::segment_query::SegmentQuery;
+use crate::segment_query::{Layers, SegmentQuery, SeriesReader};
 use labkeeper_history::files::DAY_MS;
 use labkeeper_history::gap::GapReason;
 use labkeeper_history::import::import_segment;
 use labkeeper_history::query::{QueryContext, QueryResult};
 use labkeeper_history::series::Series;
-use labkeeper_history::trend::FINE_ROLLUP_MS;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The most by which two tags' first samples differ if their recording starts together. It covers a
@@ -39,6 +39,195 @@ pub struct PreviousName {
     pub context: Arc<QueryContext>,
 }
 
+/// A name under which a tag has history, with the state of that name's segment.
+type Name<'t> = (&'t Series, &'t QueryContext);
+
+/// The history under all names of a tag.
+struct Joined {
+    result: QueryResult,
+    /// Set if an import under one name meets the history under a former one. The result is then
+    /// exact only if it was joined from all samples since this time.
+    mixed_since_ms: Option<i64>,
+}
+
+impl SeriesReader<'_> {
+    /// Returns the history of a tag, under its present name and its former ones.
+    pub(crate) fn read_tag(&mut self, tag: &QueriedTag) -> Result<QueryResult, TooManyRows> {
+        let query = self.query;
+        let joined = query.join_names(tag, self.read(&tag.series)?)?;
+        let Some(since_ms) = joined.mixed_since_ms else {
+            return Ok(joined.result);
+        };
+
+        // The rollups of one name do not know the imports under another.
+        let samples = SegmentQuery::new(
+            query.recorder,
+            tag.series.tag.segment(),
+            since_ms..query.period.end,
+            query.context,
+            query.options.without_downsampling(),
+        );
+        let own = samples.reader().read(&tag.series)?;
+        Ok(samples.join_names(tag, own)?.result.part(&query.period))
+    }
+}
+
+impl SegmentQuery<'_> {
+    /// Prepends the history under each former name to `result`, which is that of the present name.
+    fn join_names(&self, tag: &QueriedTag, mut result: QueryResult) -> Result<Joined, TooManyRows> {
+        let from_ms = self.period.start;
+        let mut later_names: Vec<Name<'_>> = vec![];
+        let mut next: Name<'_> = (&tag.series, self.context);
+        let mut next_start_ms = result.first_sample_ms();
+        let mut at_ms = self.period.end;
+        let mut mixed_since_ms = None;
+
+        for former in &tag.former_names {
+            at_ms = self.end_of_former(former, next, next_start_ms, at_ms)?;
+            if at_ms <= from_ms {
+                break;
+            }
+
+            let name = (&former.series, &*former.context);
+            let rows: usize = result.runs.iter().map(|run| run.rows.len()).sum();
+            let remaining = QueryOptions {
+                rows_max: self.options.rows_max.saturating_sub(rows),
+                ..self.options
+            };
+            let mut earlier = self.read_name(self.layers, name, from_ms..at_ms, remaining)?;
+
+            later_names.push(next);
+            for later in &later_names {
+                let since_ms = self.mixed_since_ms(*later, name, &earlier, at_ms)?;
+                mixed_since_ms = mixed_since_ms.into_iter().chain(since_ms).min();
+            }
+
+            next = name;
+            next_start_ms = earlier.first_sample_ms();
+            if mixed_since_ms.is_some() {
+                let imported = self.read_name(Layers::Imported, name, from_ms..at_ms, remaining)?;
+                earlier.drop_bad_readings([&imported, &result], at_ms);
+            }
+
+            let times_ms = [from_ms, at_ms, self.period.end];
+            result = result.prepend_former(earlier, former.factor, times_ms, &tag.unit, &tag.kind);
+        }
+
+        Ok(Joined {
+            result,
+            mixed_since_ms,
+        })
+    }
+
+    fn read_name(
+        &self,
+        layers: Layers,
+        (series, context): Name<'_>,
+        period: Range<i64>,
+        options: QueryOptions,
+    ) -> Result<QueryResult, TooManyRows> {
+        self.recorder
+            .query_layers(layers, series, period, context, options)
+    }
+
+    /// Returns whether this query may find imports under a name, from its start until `to_ms`.
+    fn may_have_imports(&self, (series, _): Name<'_>, to_ms: i64) -> bool {
+        let time = (self.period.start, to_ms);
+        self.layers != Layers::Recorded
+            && self
+                .recorder
+                .has_imports(series.tag.segment(), time, self.options.interval_ms)
+    }
+
+    /// Returns when a former name ends, at `to_ms` at the latest. `next_start_ms` is the time of the
+    /// first sample under the next name.
+    ///
+    /// A former name ends at the first measured sample of the next name. A reused name also ends at
+    /// an imported one, unless this site has recorded it before the rename. A restored history
+    /// consists of imports, and must not mix two tags.
+    fn end_of_former(
+        &self,
+        former: &PreviousName,
+        next: Name<'_>,
+        next_start_ms: Option<i64>,
+        to_ms: i64,
+    ) -> Result<i64, TooManyRows> {
+        let Self {
+            recorder, options, ..
+        } = *self;
+        let from_ms = self.period.start;
+        let start_ms = next_start_ms.map_or(to_ms, |start_ms| start_ms.min(to_ms));
+
+        let has_imports = self.may_have_imports(next, to_ms);
+        let recorded_ms = if former.is_reused && (has_imports || start_ms > from_ms) {
+            recorder.first_recorded_ms(next.0)
+        } else {
+            None
+        };
+        if recorded_ms.is_some_and(|recorded_ms| recorded_ms <= from_ms) {
+            // The whole range is after the rename, so the former name's samples are those of the
+            // other tag.
+            return Ok(from_ms);
+        }
+        if !has_imports {
+            return Ok(start_ms);
+        }
+
+        let measured = self.read_name(Layers::Recorded, next, from_ms..to_ms, options)?;
+        let measured_ms = measured.first_sample_ms().unwrap_or(to_ms);
+        let is_rename_known = || {
+            recorded_ms.is_some_and(|recorded_ms| {
+                recorder.has_recorded_rename(&former.series, next.0, recorded_ms)
+            })
+        };
+
+        let times_ms = [from_ms, start_ms, measured_ms];
+        let lasts_until_measured = !former.is_reused
+            || is_rename_known()
+            || recorder.was_measured_before_rename(former, &measured, times_ms, options)?;
+        Ok(if lasts_until_measured {
+            measured_ms
+        } else {
+            start_ms
+        })
+    }
+
+    /// Returns whether imports under a `later` name meet `earlier`, which is the history under the
+    /// `former` name until `at_ms`. If so, returns the time from which both are needed.
+    fn mixed_since_ms(
+        &self,
+        later: Name<'_>,
+        former: Name<'_>,
+        earlier: &QueryResult,
+        at_ms: i64,
+    ) -> Result<Option<i64>, TooManyRows> {
+        if !self.may_have_imports(later, at_ms) {
+            return Ok(None);
+        }
+        let from_ms = self.period.start;
+        let exact = self.options.without_downsampling();
+
+        // An import may have corrected the sample that holds at the start, which a rollup hides.
+        let at_start = self.read_name(Layers::Both, former, from_ms..from_ms + 1, exact)?;
+        let start_ms = at_start
+            .first_sample_ms()
+            .unwrap_or_else(|| earlier.first_covered_ms(from_ms));
+        if start_ms >= at_ms {
+            return Ok(None);
+        }
+
+        let imported = self.read_name(Layers::Imported, later, start_ms..at_ms, exact)?;
+        let Some(first_ms) = imported.first_sample_ms() else {
+            return Ok(None);
+        };
+
+        // Whether a bad reading counts depends on all samples since the last imported one.
+        let own = self.read_name(Layers::Imported, former, start_ms..start_ms + 1, exact)?;
+        let own_ms = own.first_sample_ms().unwrap_or(start_ms);
+        Ok(Some(first_ms.min(own_ms).min(start_ms).min(from_ms)))
+    }
+}
+
 impl Recorder {
     /// Queries several tags of one segment, with the history under their former names. It is fastest
     /// if they are sorted by name. `reduce` converts each result before the next one is built.
@@ -61,122 +250,10 @@ impl Recorder {
         let query = SegmentQuery::new(self, segment, from_ms..to_ms, context, options);
         let mut reader = query.reader();
 
-        let mut results = Vec::with_capacity(queried.len());
-        for tag in queried {
-            let own = reader.read(&tag.series)?;
-            let result = self.prepend_former_names(tag, own, (from_ms, to_ms), context, options)?;
-            results.push(reduce(tag, result));
-        }
-        Ok(results)
-    }
-
-    /// A former name ends at the first measured sample of the next name. A reused name also ends at
-    /// an imported one, unless this site has recorded it before the rename. A restored history
-    /// consists of imports, and must not mix two tags.
-    pub(crate) fn prepend_former_names(
-        &self,
-        queried: &QueriedTag,
-        mut result: QueryResult,
-        (from_ms, to_ms): (i64, i64),
-        current_context: &QueryContext,
-        options: QueryOptions,
-    ) -> Result<QueryResult, TooManyRows> {
-        let mut next_name = &queried.series;
-        let mut next_context = current_context;
-        let mut at_ms = to_ms;
-        let mut next_start_ms = result.first_sample_ms();
-
-        for previous in &queried.former_names {
-            let PreviousName {
-                series,
-                factor,
-                is_reused,
-                context,
-            } = previous;
-            let has_imports = self.has_imports(
-                next_name.tag.segment(),
-                (from_ms, at_ms),
-                options.interval_ms,
-            );
-            let may_prepend =
-                has_imports || next_start_ms.is_none_or(|start_ms| start_ms > from_ms);
-            let recorded_ms = if *is_reused && may_prepend {
-                self.first_recorded_ms(next_name)
-            } else {
-                None
-            };
-            if recorded_ms.is_some_and(|recorded_ms| recorded_ms <= from_ms) {
-                // The whole range is after the rename, so the former name's samples are those of
-                // the other tag.
-                break;
-            }
-
-            if has_imports {
-                let measured =
-                    self.query_measured(next_name, (from_ms, at_ms), next_context, options)?;
-                let times_ms = [
-                    from_ms,
-                    next_start_ms.unwrap_or(at_ms),
-                    measured.first_sample_ms().unwrap_or(at_ms),
-                ];
-                let is_rename_known = || {
-                    recorded_ms.is_some_and(|recorded_ms| {
-                        self.has_recorded_rename(series, next_name, recorded_ms)
-                    })
-                };
-                if !is_reused
-                    || is_rename_known()
-                    || self.was_measured_before_rename(previous, &measured, times_ms, options)?
-                {
-                    next_start_ms = measured.first_sample_ms();
-                }
-            }
-
-            at_ms = next_start_ms.unwrap_or(at_ms).min(at_ms);
-            if at_ms <= from_ms {
-                break;
-            }
-
-            let rows = result.runs.iter().map(|run| run.rows.len()).sum::<usize>();
-            let remaining = QueryOptions {
-                rows_max: options.rows_max.saturating_sub(rows),
-                ..options
-            };
-            let former = self.query(series, from_ms, at_ms, context, remaining)?;
-
-            // Rollups would still include the samples that an import corrects.
-            if options.interval_ms >= FINE_ROLLUP_MS
-                && result.first_sample_ms() < Some(at_ms)
-                && result.overlaps(&former)
-            {
-                let exact = QueryOptions {
-                    interval_ms: 0,
-                    ..options
-                };
-                let samples =
-                    self.query(&queried.series, from_ms, to_ms, current_context, exact)?;
-                return self.prepend_former_names(
-                    queried,
-                    samples,
-                    (from_ms, to_ms),
-                    current_context,
-                    exact,
-                );
-            }
-
-            next_name = series;
-            next_context = &**context;
-            next_start_ms = former.first_sample_ms();
-            result = result.prepend_former(
-                former,
-                *factor,
-                [from_ms, at_ms, to_ms],
-                &queried.unit,
-                &queried.kind,
-            );
-        }
-
-        Ok(result)
+        queried
+            .iter()
+            .map(|tag| reader.read_tag(tag).map(|result| reduce(tag, result)))
+            .collect()
     }
 
     /// Returns when this site began to record a tag. Its setpoint follows its reading.
@@ -238,12 +315,11 @@ impl Recorder {
         }
 
         let is_hidden = |time_ms: &i64| from_ms < *time_ms && *time_ms < rename_ms;
-        let imports = import_segment(former.series.tag.segment());
         from_ms < rename_ms
-            && match self.query_stored(
-                &imports,
+            && match self.query_layers(
+                Layers::Imported,
                 &former.series,
-                (from_ms, rename_ms),
+                from_ms..rename_ms,
                 &former.context,
                 options,
             ) {
@@ -272,7 +348,13 @@ impl Recorder {
         }
 
         let Some(first_ms) = self
-            .query_measured(series, (from_ms, measured_ms), context, options)?
+            .query_layers(
+                Layers::Recorded,
+                series,
+                from_ms..measured_ms,
+                context,
+                options,
+            )?
             .first_sample_ms()
         else {
             return Ok(false);

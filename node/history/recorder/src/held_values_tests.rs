@@ -1,7 +1,7 @@
 //! Trends across midnight, where a value holds from one file into the next.
 
 use crate::file_store::FileStore;
-use crate::fixture::{TestNode, at, import, import_batch, level, offer, site, stream};
+use crate::fixture::{ALL, TestNode, at, import, import_batch, level, offer, site, stream};
 use crate::former_names::QueriedTag;
 use crate::import_overlap::{CompareError, ImportComparison, Keep, Overlap};
 use crate::query::QueryOptions;
@@ -455,4 +455,38 @@ fn history_that_is_not_open_does_not_list_no_files() {
     let node = TestNode::start(&SimulatedDisk::default(), DAY).expect("disk space");
 
     assert!(node.recorder.stored_files(Tier::Samples, 0..9).is_err());
+}
+
+#[test]
+fn reading_of_an_earlier_day_has_ended_an_imported_value() {
+    let disks = Disks::default();
+    let mut node = TestNode::start(&disks.samples, 2 * HOUR).expect("disk space");
+    let recording = node
+        .recorder
+        .record(stream(7), "lab-a", "", &site(), at(2 * HOUR).0);
+    offer(&recording, 2 * HOUR, 55.0);
+    node.round(2 * HOUR + 1);
+    drop(recording);
+    node.round(2 * HOUR + 20);
+
+    // Later days of the segment, on which the level has no reading.
+    for day in 1..4 {
+        let recording =
+            node.recorder
+                .record(stream(7 + day), "lab-a", "", &site(), at(day * DAY).0);
+        node.round(day * DAY + 20);
+        drop(recording);
+        node.round(day * DAY + 40);
+    }
+    import(&mut node, 9 * DAY, persistent_level(100.0));
+    disks.compact(&node, 9 * DAY + 700, 400);
+
+    let node = TestNode::start(&SimulatedDisk::default(), 10 * DAY).expect("disk space");
+    disks.compact(&node, 10 * DAY, 400);
+    let from_ms = at(4 * DAY + 60).1.as_millis();
+    let result = node
+        .recorder
+        .query(&level(), from_ms, from_ms + 1, &context(), ALL)
+        .expect("within the row limit");
+    assert_eq!(result.runs[0].rows.value, [55.0]);
 }

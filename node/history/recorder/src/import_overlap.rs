@@ -4,11 +4,12 @@
 use crate::former_names::QueriedTag;
 use crate::query::{QueryOptions, TooManyRows};
 use crate::recorder::Recorder;
+use crate::segment_query::{Layers, SegmentQuery};
 use crate::sources::SourceSet;
 use labkeeper_history::files::day_of;
 use labkeeper_history::import::import_segment;
 use labkeeper_history::import_overlap::{count_between, is_vacant, replaced_time};
-use labkeeper_history::query::{QueryContext, build_result, build_setpoint_result};
+use labkeeper_history::query::QueryContext;
 use labkeeper_history::record::TagSample;
 use labkeeper_history::span::ChunkSpan;
 use std::collections::{BTreeMap, BTreeSet};
@@ -210,75 +211,42 @@ impl Recorder {
             ..import.context.clone()
         };
         let segment = first.series.tag.segment();
-        let find = |storage_name: &str| {
-            self.find_sources(storage_name, (from_ms, to_ms), 0, &|_| true)
-                .require_all()
+        let options = QueryOptions {
+            rows_max,
+            interval_ms: 0,
         };
-        let imports = if has_imports || keep == Keep::Everything {
-            find(&import_segment(segment))?
-        } else {
-            SourceSet::default()
+        let query = |layers: Layers, from_ms: i64| {
+            SegmentQuery::new(self, segment, from_ms..to_ms, &context, options).only(layers)
         };
-        let sources = find(segment)?;
-        let mut scan = sources.scan(false);
 
-        let has_rollups = |sources: &SourceSet| sources.has_rollups_in((from_ms, to_ms));
+        let recorded = query(Layers::Recorded, from_ms);
+        let has_expired_imports = || has_imports && query(Layers::Imported, from_ms).has_rollups();
         let may_skip = match keep {
             Keep::Nothing => false,
-            Keep::Rollups => has_rollups(&sources) || has_rollups(&imports),
+            Keep::Rollups => recorded.has_rollups() || has_expired_imports(),
             Keep::Everything => true,
         };
+
+        // The earlier start shows whether a gap begins at the first sample, or before it.
+        let with_imports = may_skip && !(import.is_restore && keep == Keep::Rollups);
+        let both = with_imports.then(|| query(Layers::Both, from_ms - 1));
+        let mut recorded_reader = recorded.reader();
+        let mut both_reader = both.as_ref().map(SegmentQuery::reader);
 
         for same_tag in indexes.chunk_by(|a, b| samples[*a].tag == samples[*b].tag) {
             let number = samples[same_tag[0]].tag;
             let tag = &tags[number as usize];
-            let mut rows_left = rows_max;
-            let parts = scan
-                .parts(self, &tag.series.name(), from_ms, to_ms, &mut rows_left)
-                .ok_or(TooManyRows)?;
-            let mut measured = if tag.series.is_setpoint {
-                build_setpoint_result
-            } else {
-                build_result
-            }(parts, from_ms, to_ms, &context);
-
-            let options = QueryOptions {
-                rows_max,
-                interval_ms: 0,
-            };
-            for former in &tag.former_names {
-                let at_ms = measured.first_sample_ms().unwrap_or(to_ms);
-                if at_ms > from_ms {
-                    let earlier = self.query_measured(
-                        &former.series,
-                        (from_ms, at_ms),
-                        &former.context,
-                        options,
-                    )?;
-                    measured = measured.prepend_former(
-                        earlier,
-                        former.factor,
-                        [from_ms, at_ms, to_ms],
-                        &tag.unit,
-                        &tag.kind,
-                    );
-                }
-            }
+            let measured = recorded_reader.read_tag(tag)?;
 
             if may_skip {
-                // The earlier start shows whether a gap begins at the first sample, or before it.
-                let time = (from_ms - 1, to_ms);
-                let all = if import.is_restore && keep == Keep::Rollups {
-                    measured.clone()
-                } else {
-                    let own = self.query(&tag.series, time.0, time.1, &context, options)?;
-                    self.prepend_former_names(tag, own, time, &context, options)?
-                };
+                let with_imports = both_reader.as_mut().map(|reader| reader.read_tag(tag));
+                let with_imports = with_imports.transpose()?;
+                let all = with_imports.as_ref().unwrap_or(&measured);
 
                 let is_taken = |index: &usize| {
                     let period = samples[*index].time_ms..end_of(samples[*index].time_ms);
                     let is_kept = keep == Keep::Everything || all.has_rollup_in(&period);
-                    is_kept && !is_vacant(&measured, &all, period)
+                    is_kept && !is_vacant(&measured, all, period)
                 };
                 overlap
                     .skipped
@@ -297,6 +265,7 @@ impl Recorder {
                 .extend(replaced_ms.map(|time_ms| (time_ms, number)));
         }
 
-        Ok(())
+        recorded.check()?;
+        Ok(both.as_ref().map_or(Ok(()), SegmentQuery::check)?)
     }
 }

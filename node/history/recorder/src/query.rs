@@ -1,13 +1,13 @@
 //! Runs history queries over the chunks in memory and in files.
 
 use crate::recorder::Recorder;
-use crate::segment_query::SegmentQuery;
+use crate::segment_query::{Layers, SegmentQuery};
 use labkeeper_history::files::Tier;
 use labkeeper_history::import::import_segment;
-use labkeeper_history::query::{QueryContext, QueryResult, build_result, build_setpoint_result};
+use labkeeper_history::query::{QueryContext, QueryResult};
 use labkeeper_history::series::Series;
-use labkeeper_history::trend::FINE_ROLLUP_MS;
 use labkeeper_parquet::HistoryFile;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The query exceeds its row limit.
@@ -22,6 +22,15 @@ pub struct QueryOptions {
     /// The interval to which the caller will downsample the result, in milliseconds. 0 means no
     /// downsampling.
     pub interval_ms: i64,
+}
+
+impl QueryOptions {
+    pub(crate) const fn without_downsampling(self) -> Self {
+        Self {
+            interval_ms: 0,
+            ..self
+        }
+    }
 }
 
 impl Recorder {
@@ -39,8 +48,7 @@ impl Recorder {
         context: &QueryContext,
         options: QueryOptions,
     ) -> Result<QueryResult, TooManyRows> {
-        let query = SegmentQuery::new(self, series.tag.segment(), from_ms..to_ms, context, options);
-        query.reader().read(series)
+        self.query_layers(Layers::Both, series, from_ms..to_ms, context, options)
     }
 
     /// Queries several series of one segment, and reads each source only once. It is fastest if the
@@ -69,43 +77,17 @@ impl Recorder {
             .collect()
     }
 
-    /// Like [`Self::query`], but without imported samples.
-    pub(crate) fn query_measured(
+    /// Like [`Self::query`], but only for some kinds of samples.
+    pub(crate) fn query_layers(
         &self,
+        layers: Layers,
         series: &Series,
-        range_ms: (i64, i64),
+        period: Range<i64>,
         context: &QueryContext,
         options: QueryOptions,
     ) -> Result<QueryResult, TooManyRows> {
-        self.query_stored(series.tag.segment(), series, range_ms, context, options)
-    }
-
-    /// Like [`Self::query`], but only for the data under one storage name, which is a segment or
-    /// its imports.
-    pub(crate) fn query_stored(
-        &self,
-        storage_name: &str,
-        series: &Series,
-        (from_ms, to_ms): (i64, i64),
-        context: &QueryContext,
-        options: QueryOptions,
-    ) -> Result<QueryResult, TooManyRows> {
-        let sources =
-            self.find_sources(storage_name, (from_ms, to_ms), options.interval_ms, &|_| {
-                true
-            });
-        let mut scan = sources.scan(options.interval_ms >= FINE_ROLLUP_MS);
-        let mut rows_left = options.rows_max;
-        let parts = scan
-            .parts(self, &series.name(), from_ms, to_ms, &mut rows_left)
-            .ok_or(TooManyRows)?;
-
-        let build = if series.is_setpoint {
-            build_setpoint_result
-        } else {
-            build_result
-        };
-        Ok(build(parts, from_ms, to_ms, context))
+        let query = SegmentQuery::new(self, series.tag.segment(), period, context, options);
+        query.only(layers).reader().read(series)
     }
 
     /// Returns whether a segment may have imported samples in a time range.

@@ -1,4 +1,5 @@
-//! Reads many series of one segment over one period, and reads each source only once.
+//! Reads many series of one segment over one period, and reads each source only once. Every answer
+//! and every rollup comes from here, so that they all have one meaning.
 
 use crate::query::{QueryOptions, TooManyRows};
 use crate::recorder::Recorder;
@@ -10,7 +11,7 @@ use labkeeper_history::import::import_segment;
 use labkeeper_history::import_periods::HOLD_MS_MAX;
 use labkeeper_history::query::{
     QueryContext, QueryResult, SampleRun, TagPart, build_result, build_setpoint_result,
-    lacks_start_value, recorded_since_ms,
+    has_usable_reading, lacks_start_value, recorded_since_ms,
 };
 use labkeeper_history::series::{Series, split_setpoint_suffix};
 use labkeeper_history::span::ChunkSpan;
@@ -22,8 +23,14 @@ use std::ops::Range;
 /// The imported and the recorded sources of a period.
 type Sources = [SourceSet; 2];
 type Scans<'q> = [SourceScan<'q>; 2];
-/// The imported and the recorded parts of a tag.
-type Parts<'q> = [Vec<TagPart<'q>>; 2];
+
+/// The kinds of samples that a query reads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Layers {
+    Both,
+    Imported,
+    Recorded,
+}
 
 /// The parts of a query's period for which it may need samples instead of rollups.
 #[derive(Clone, Copy)]
@@ -35,23 +42,25 @@ enum Part {
 
 /// A query of one segment, with its sources.
 pub(crate) struct SegmentQuery<'r> {
-    recorder: &'r Recorder,
+    pub(crate) recorder: &'r Recorder,
     segment: &'r str,
-    period: Range<i64>,
-    context: &'r QueryContext,
-    options: QueryOptions,
+    pub(crate) period: Range<i64>,
+    pub(crate) context: &'r QueryContext,
+    pub(crate) options: QueryOptions,
+    pub(crate) layers: Layers,
     is_wanted: &'r dyn Fn(&ChunkSpan) -> bool,
     /// The sources that are cheapest at the query's resolution.
     preferred: OnceCell<Sources>,
     /// The samples of each [`Part`]. They are looked up only if they are needed.
     samples: [OnceCell<Sources>; 3],
-    /// The imports since long before the period, for a value that has held for days.
-    earlier_imports: OnceCell<SourceSet>,
+    /// The imports and the readings since long before the period, for a value that has held for
+    /// days.
+    earlier: [OnceCell<SourceSet>; 2],
 }
 
 /// Reads the series of a [`SegmentQuery`]. It is fastest if they are sorted by name.
 pub(crate) struct SeriesReader<'q> {
-    query: &'q SegmentQuery<'q>,
+    pub(crate) query: &'q SegmentQuery<'q>,
     preferred: Scans<'q>,
     samples: [Option<Scans<'q>>; 3],
 }
@@ -91,11 +100,29 @@ impl<'r> SegmentQuery<'r> {
             period,
             context,
             options,
+            layers: Layers::Both,
             is_wanted,
             preferred: OnceCell::new(),
             samples: Default::default(),
-            earlier_imports: OnceCell::new(),
+            earlier: Default::default(),
         }
+    }
+
+    pub(crate) fn only(self, layers: Layers) -> Self {
+        Self { layers, ..self }
+    }
+
+    /// Returns whether a part of the period remains only as hourly rollups.
+    pub(crate) fn has_rollups(&self) -> bool {
+        let time = (self.period.start, self.period.end);
+        self.preferred().iter().any(|set| set.has_rollups_in(time))
+    }
+
+    /// Fails if a file could not be opened or read.
+    pub(crate) fn check(&self) -> io::Result<()> {
+        let earlier = self.earlier.iter().filter_map(OnceCell::get);
+        let mut all = self.preferred().iter().chain(earlier);
+        all.try_for_each(SourceSet::check)
     }
 
     pub(crate) fn reader(&self) -> SeriesReader<'_> {
@@ -106,13 +133,24 @@ impl<'r> SegmentQuery<'r> {
         }
     }
 
-    fn find_sources(&self, period: &Range<i64>, interval_ms: i64) -> Sources {
-        let find = |storage_name: &str, from_ms: i64| {
-            let time = (from_ms, period.end);
-            self.recorder
-                .find_sources(storage_name, time, interval_ms, self.is_wanted)
+    /// Returns the imported or the recorded sources of a period.
+    fn find_layer(&self, layer: Layers, period: Range<i64>, interval_ms: i64) -> SourceSet {
+        if self.layers != Layers::Both && self.layers != layer {
+            return SourceSet::default();
+        }
+
+        let storage_name = if layer == Layers::Imported {
+            &import_segment(self.segment)
+        } else {
+            self.segment
         };
-        let imported = find(&import_segment(self.segment), period.start);
+        let time = (period.start, period.end);
+        self.recorder
+            .find_sources(storage_name, time, interval_ms, self.is_wanted)
+    }
+
+    fn find_sources(&self, period: &Range<i64>, interval_ms: i64) -> Sources {
+        let imported = self.find_layer(Layers::Imported, period.clone(), interval_ms);
 
         // Within an import, the value at the start depends on all readings since its last sample.
         let look_back_ms = if imported.has_chunk_at(period.start) {
@@ -120,10 +158,9 @@ impl<'r> SegmentQuery<'r> {
         } else {
             0
         };
-        [
-            imported,
-            find(self.segment, period.start.saturating_sub(look_back_ms)),
-        ]
+        let since_ms = period.start.saturating_sub(look_back_ms);
+        let recorded = self.find_layer(Layers::Recorded, since_ms..period.end, interval_ms);
+        [imported, recorded]
     }
 
     fn preferred(&self) -> &Sources {
@@ -131,15 +168,12 @@ impl<'r> SegmentQuery<'r> {
             .get_or_init(|| self.find_sources(&self.period, self.options.interval_ms))
     }
 
-    fn earlier_imports(&self) -> &SourceSet {
-        self.earlier_imports.get_or_init(|| {
-            let time = (
-                self.period.start.saturating_sub(HOLD_MS_MAX),
-                self.period.end,
-            );
-            self.recorder
-                .find_sources(&import_segment(self.segment), time, 0, self.is_wanted)
-        })
+    fn earlier(&self, layer: Layers) -> SourceScan<'_> {
+        let since_ms = self.period.start.saturating_sub(HOLD_MS_MAX);
+        let sources = &self.earlier[usize::from(layer == Layers::Recorded)];
+        sources
+            .get_or_init(|| self.find_layer(layer, since_ms..self.period.end, 0))
+            .scan(false)
     }
 
     const fn allows_rollups(&self) -> bool {
@@ -171,23 +205,32 @@ impl<'r> SegmentQuery<'r> {
         [imported, recorded]: &mut Scans<'q>,
         name: &str,
         period: &Range<i64>,
-    ) -> Result<Parts<'q>, TooManyRows> {
+    ) -> Result<Vec<TagPart<'q>>, TooManyRows> {
         let mut rows_left = self.options.rows_max;
         let mut read = |scan: &mut SourceScan<'q>, from_ms: i64| {
             scan.parts(self.recorder, name, from_ms, period.end, &mut rows_left)
                 .ok_or(TooManyRows)
         };
 
-        let mut imported = read(imported, period.start)?;
-        if lacks_start_value(&imported, period.start) {
-            imported = read(&mut self.earlier_imports().scan(false), period.start)?;
+        let mut parts = read(imported, period.start)?;
+        if lacks_start_value(&parts, period.start) {
+            parts = read(&mut self.earlier(Layers::Imported), period.start)?;
         }
 
-        let recorded = read(recorded, recorded_since_ms(&imported, period.start))?;
-        Ok([imported, recorded])
+        // The usual sources reach back by a day. A reading before that may have ended the imported
+        // value.
+        let since_ms = recorded_since_ms(&parts, period.start);
+        let mut readings = read(recorded, since_ms)?;
+        let is_older = since_ms < period.start.saturating_sub(DAY_MS);
+        if is_older && !has_usable_reading(&readings, since_ms + 1..period.start + 1) {
+            readings = read(&mut self.earlier(Layers::Recorded), since_ms)?;
+        }
+
+        parts.append(&mut readings);
+        Ok(parts)
     }
 
-    fn resolve(&self, name: &str, parts: Parts<'_>, period: &Range<i64>) -> QueryResult {
+    fn resolve(&self, name: &str, parts: Vec<TagPart<'_>>, period: &Range<i64>) -> QueryResult {
         let (_, is_setpoint) = split_setpoint_suffix(name);
         let build = if is_setpoint {
             build_setpoint_result
@@ -195,7 +238,6 @@ impl<'r> SegmentQuery<'r> {
             build_result
         };
 
-        let parts = parts.into_iter().flatten().collect();
         build(parts, period.start, period.end, self.context)
     }
 }
@@ -208,7 +250,7 @@ impl<'q> SeriesReader<'q> {
         let mut parts = query.parts(&mut self.preferred, &name, &query.period)?;
         let [imported, _] = &self.preferred;
         let may_be_outdated = || {
-            has_outdated_rollups(parts.iter().flatten(), query.period.end)
+            has_outdated_rollups(parts.iter(), query.period.end)
                 || imported.has_recent_removal(&name)
         };
         if query.allows_rollups() && may_be_outdated() {
@@ -250,11 +292,9 @@ impl<'q> SeriesReader<'q> {
         let parts = query
             .parts(&mut self.preferred, name, &query.period)
             .map_err(|TooManyRows| io::ErrorKind::FileTooLarge)?;
-        for sources in query.preferred().iter().chain(query.earlier_imports.get()) {
-            sources.check()?;
-        }
+        query.check()?;
 
-        let periods = own_periods(parts.iter().flatten(), is_own, query.period.clone());
+        let periods = own_periods(&parts, is_own, query.period.clone());
         Ok(query
             .resolve(name, parts, &query.period)
             .hourly_rollups(&periods))

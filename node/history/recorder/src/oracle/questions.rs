@@ -160,7 +160,9 @@ fn compare_sink(week: &Week, tag: usize) -> Result<(), String> {
     let actual = names
         .filter_map(|name| week.sink.rows.get(&format!("cryo/{name}")))
         .flatten();
-    let actual = actual.map(|(time_ms, (number, unit))| (*time_ms, (*number, unit.as_str())));
+    let actual: BTreeMap<_, _> = actual
+        .map(|(time_ms, (number, unit))| (*time_ms, (*number, unit.as_str())))
+        .collect();
 
     let sent = week.references[tag].sent.iter();
     let expected = sent.map(|(slot, reading)| (slot * SLOT_MS, *reading));

@@ -27,6 +27,7 @@ pub(super) const HOUR: i64 = 3_600_000 / SLOT_MS;
 pub(super) const DAY: i64 = 24 * HOUR;
 /// The first slot. A file of rollups ends four days later, and is then merged.
 pub(super) const START: i64 = 28 * DAY;
+const END: i64 = START + 8 * DAY;
 /// An owner ends its chunk this long before midnight.
 const BEFORE_MIDNIGHT_MS: i64 = 400;
 
@@ -107,7 +108,11 @@ impl Week {
 
     /// Returns the first slot whose samples are still kept.
     pub(super) fn kept_since(&self) -> i64 {
-        ((self.now / DAY - self.keep_days) * DAY).max(START)
+        self.kept_at(self.now)
+    }
+
+    fn kept_at(&self, slot: i64) -> i64 {
+        ((slot / DAY - self.keep_days) * DAY).max(START)
     }
 
     /// Returns the name that a tag had in a slot.
@@ -150,7 +155,7 @@ impl Week {
         if self.random.random_bool(0.7) {
             self.compact();
         }
-        self.now < START + 8 * DAY
+        self.now < END
     }
 
     fn compact(&mut self) {
@@ -412,8 +417,8 @@ impl Week {
         (!expired.any(is_corrected)).then_some(period)
     }
 
-    /// Imports a file with one or two columns, in one or more batches. Each tag has the name that it
-    /// had at the file's start.
+    /// Imports a file with one or two columns, in one or more batches. Each tag has its present
+    /// name, also for the time before a rename.
     fn import(&mut self) {
         let start = self.random.random_range(START..self.now);
         let mut rows: Vec<(i64, usize)> = vec![];
@@ -429,7 +434,6 @@ impl Week {
                 slots.extend(Some(slot).filter(|slot| *slot < self.now));
                 slot += self.random.random_range(1..step_max);
             }
-            slots.retain(|slot| self.name_at(tag, *slot) == self.name_at(tag, start));
             if self.is_allowed(tag, &slots, *hold) {
                 rows.extend(slots.into_iter().map(|slot| (slot, tag)));
             }
@@ -439,7 +443,7 @@ impl Week {
             rows.sort_unstable();
         }
         for rows in rows.chunks(self.random.random_range(3..50)) {
-            self.import_batch(start, rows, holds);
+            self.import_batch(rows, holds);
         }
     }
 
@@ -451,7 +455,7 @@ impl Week {
         let reference = &self.references[tag];
         let continued = reference
             .last_import
-            .get(self.name_at(tag, first))
+            .get(self.name_at(tag, self.now))
             .copied()
             .filter(|previous| (0..=hold).contains(&(first - previous)));
         let first = continued.unwrap_or(first);
@@ -462,16 +466,20 @@ impl Week {
                 || reference.imported_slots.contains(&slot)
                 || reference.imported.contains_key(&slot)
         };
-        first >= self.kept_since() || !(first - 1..=last).any(is_taken)
+
+        // The rollups of a former name do not include a correction under the present one.
+        let is_former = self.name_at(tag, first - 1) != self.name_at(tag, self.now);
+        let exact_since = self.kept_at(if is_former { END - 1 } else { self.now });
+        first >= exact_since || !(first - 1..=last).any(is_taken)
     }
 
-    fn import_batch(&mut self, start: i64, rows: &[(i64, usize)], holds: [i64; 2]) {
+    fn import_batch(&mut self, rows: &[(i64, usize)], holds: [i64; 2]) {
         self.events
             .push(format!("import in {} with {holds:?}: {rows:?}", self.unit));
         let mut samples = vec![];
         for &(slot, tag) in rows {
             let reading = self.reading(false);
-            let name = self.name_at(tag, start);
+            let name = self.name_at(tag, self.now);
             self.references[tag].import(name, slot, reading, holds[tag]);
             samples.push(sample(tag, slot, reading));
         }
@@ -479,7 +487,7 @@ impl Week {
         let has_samples = |tag: &TagHeader| samples.iter().any(|sample| sample.tag == tag.number);
         let batch = ImportBatch {
             tags: self
-                .headers(start)
+                .headers(self.now)
                 .into_iter()
                 .filter(has_samples)
                 .collect(),
