@@ -246,6 +246,10 @@ EXCUSED = {
         "nothing_restarts",
         held.senses(9.5, is_met=False).writes(10.1, 0),
     ),
+    "a hold between two steps, which no reading shows": (
+        "nothing_restarts",
+        magnet(ramp=2).set(0.5, 30).writes(1.1, *range(2, 32, 2)).local(9.05, Kind.PANEL_HOLD),
+    ),
     "a position that site check has asked for": (
         "move_keeps_rate",
         forced.writes(10.1, 0).warns("devices.d-device.tags.main: add position"),

@@ -93,7 +93,10 @@ def _goes_on(evidence: Evidence, stretch: Stretch) -> Verdict:
     output = stretch.output
     start, end = stretch.span
 
-    distance = abs(evidence.value(output.name, start) - output.safe)
+    # The ramp starts at the position, which may still be on its way to the last written value.
+    origins = [evidence.value(output.name, start)]
+    origins += [read.value for read in evidence.reads(output.position, end=start)[-1:]]
+    distance = max(abs(origin - output.safe) for origin in origins)
     duration_s = distance / output.safe_pace.rate_per_s
     deadline = evidence.after(start, SLOWDOWN_MAX * duration_s + PATIENCE_S)
     if deadline < end:

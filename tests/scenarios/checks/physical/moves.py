@@ -158,14 +158,18 @@ def _noticed(truth: Truth, output: Output, act: Act) -> float:
     step_rate = output.rate if output.rate < math.inf else 0
     margin = output.tolerance + step_rate * (STEP_INTERVAL_S + truth.poll_s)
 
-    for poll, following in pairwise(truth.polls):
+    for (previous, poll), (_, following) in pairwise(pairwise([0, *truth.polls])):
         if poll <= act.answered:
             continue
 
         # A ramp that has stepped twice has passed over a change within its margin.
         if len({write.goal for write in output.writes if act.time < write.time < poll}) > 1:
             break
-        if distance_to(output.before(poll).level, course) > margin:
+
+        distance = distance_to(output.before(poll).level, course)
+        # Without `done`, equipment that lags behind its ramp shows a hold only by standing still.
+        comes_closer = distance < distance_to(output.before(previous).level, course)
+        if distance > margin and ("done" in output.keys or not comes_closer):
             return following
 
     return math.inf
