@@ -8,6 +8,7 @@ use super::commit::{Proposals, commit_and_wait, with_request_id};
 use super::request::tag;
 use crate::error::ApiError;
 use crate::tags::Tags;
+use labkeeper_expression::Expression;
 use labkeeper_field::telemetry::readings::Readings;
 use labkeeper_machine::commands::explain::{Explanation, Impact};
 use labkeeper_machine::interlocks::InterlockView;
@@ -205,7 +206,11 @@ fn status_to_wire(
         why = format!("{why}; {tag} is still being made safe after a trip");
     }
 
+    let requirement = Expression::condition(&state.spec.require, machine.site().as_ref());
+    let inputs = requirement.iter().flat_map(Expression::tags);
+
     v1::InterlockStatus {
+        inputs: inputs.map(|tag| tag.to_string()).collect(),
         name: name.to_string(),
         description: state.spec.description.clone(),
         stage: state.spec.stage.as_str().to_owned(),

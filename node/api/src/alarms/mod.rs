@@ -137,7 +137,7 @@ pub async fn journal(
         Ok(v1::ListAlarmJournalResponse {
             entries: matching
                 .take(limit)
-                .map(|entry| wire::entry(entry))
+                .map(|entry| wire::entry(machine, entry))
                 .collect(),
         })
     })

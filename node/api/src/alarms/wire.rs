@@ -35,6 +35,8 @@ pub(super) fn status_of(machine: &Machine, id: &AlarmId, alarm: &Alarm) -> v1::A
             .iter()
             .map(ToString::to_string)
             .collect(),
+        devices: machine.alarm_devices(id).into_iter().collect(),
+        tags: tags_of(machine, id),
         state: state.as_str().to_owned(),
         letter: state.letter().to_owned(),
         priority: alarm.priority.as_str().to_owned(),
@@ -87,6 +89,11 @@ pub(super) fn status_of(machine: &Machine, id: &AlarmId, alarm: &Alarm) -> v1::A
     }
 }
 
+fn tags_of(machine: &Machine, id: &AlarmId) -> Vec<String> {
+    let tags = machine.alarm_tags(id);
+    tags.iter().map(ToString::to_string).collect()
+}
+
 fn out_of_service(out: &OutOfService) -> v1::AlarmOutOfService {
     v1::AlarmOutOfService {
         since_unix_ns: out.since.0,
@@ -117,7 +124,7 @@ pub(super) fn floods(machine: &Machine) -> Vec<v1::FloodStatus> {
     machine.floods().map(flood).collect()
 }
 
-pub(super) fn entry(entry: &JournalEntry) -> v1::AlarmJournalEntry {
+pub(super) fn entry(machine: &Machine, entry: &JournalEntry) -> v1::AlarmJournalEntry {
     v1::AlarmJournalEntry {
         number: entry.number,
         log_index: entry.log_index,
@@ -132,6 +139,7 @@ pub(super) fn entry(entry: &JournalEntry) -> v1::AlarmJournalEntry {
         announced: entry.announced,
         actor: entry.actor.clone(),
         text: entry.text.to_string(),
+        tags: tags_of(machine, &entry.alarm),
     }
 }
 

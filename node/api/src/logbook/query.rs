@@ -49,11 +49,12 @@ const SEARCH_BYTES_MAX: usize = 200;
 type Position = (i64, bool, u64);
 
 /// Checks whether an audit entry is an accepted command or alarm operation for which the user gave
-/// a reason, or any change of a limit or a parameter.
+/// a reason, any change of a limit or a parameter, or an output that a trip has made safe.
 fn is_listed(entry: &AuditEntry) -> bool {
     let has_reason =
         !entry.reason.is_empty() && ACTIONS_WITH_REASONS.contains(&entry.action.as_str());
-    entry.refused.is_none() && (has_reason || entry.is_change())
+    let is_trip = entry.forcing_interlock().is_some();
+    entry.refused.is_none() && (has_reason || entry.is_change() || is_trip)
 }
 
 #[derive(Clone, Copy)]
@@ -68,6 +69,7 @@ impl Entry<'_> {
             Self::Note(_) => NOTE,
             Self::Reason(entry) if entry.is_change() => CHANGE,
             Self::Reason(entry) if entry.action == ALARM => ALARM,
+            Self::Reason(entry) if entry.forcing_interlock().is_some() => ALARM,
             Self::Reason(_) => COMMAND,
         }
     }
@@ -117,6 +119,10 @@ impl Entry<'_> {
                 action: entry.action.clone(),
                 before: entry.before.clone(),
                 after: entry.after.clone(),
+                interlock: entry
+                    .forcing_interlock()
+                    .map(|name| name.to_string())
+                    .unwrap_or_default(),
                 written_by: entry.actor.clone(),
                 written_unix_ms: entry.time.as_millis(),
                 ..Default::default()
@@ -319,9 +325,10 @@ impl Query {
                 || (ACTIONS_WITH_CHANGES.contains(&action) && wants(CHANGE))
         };
 
-        file.actions_with_reason
-            .iter()
-            .any(|action| is_wanted(action))
+        let mut with_reason = file.actions_with_reason.iter();
+        let may_have_trip = wants(ALARM) && file.actions.iter().any(|action| action == "interlock");
+
+        (may_have_trip || with_reason.any(|action| is_wanted(action)))
             && self
                 .previous
                 .is_none_or(|previous| (file.earliest_unix_ms, false, file.first) < previous)

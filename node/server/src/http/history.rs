@@ -255,18 +255,20 @@ pub(crate) async fn ingest(
     }
     let _slot = state.services.history.acquire_query_slot()?;
 
-    let zone =
-        if zone.is_empty() {
-            None
-        } else {
-            Some(zone.parse().map_err(|reason| {
-                ApiError::new(ErrorCode::BadRequest, format!("zone: {reason}"))
-            })?)
-        };
     let site = state
         .services
         .cluster
         .read(|machine| machine.site().clone());
+    let zone_name = match zone.as_str() {
+        "" => None,
+        "site" if site.timezone.is_empty() => Some("UTC"),
+        "site" => Some(site.timezone.as_str()),
+        name => Some(name),
+    };
+    let zone = zone_name
+        .map(str::parse)
+        .transpose()
+        .map_err(|reason| ApiError::new(ErrorCode::BadRequest, format!("zone: {reason}")))?;
     let dates = dates.map(|order| match order {
         DateOrder::Day => DayMonthOrder::DayFirst,
         DateOrder::Month => DayMonthOrder::MonthFirst,

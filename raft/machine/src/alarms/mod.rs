@@ -17,6 +17,7 @@
 //! record. The journal and the list of floods have their own limits.
 
 mod causes;
+mod equipment;
 mod flood;
 mod health;
 mod incidents;

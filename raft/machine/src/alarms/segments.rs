@@ -10,7 +10,7 @@ use crate::restores::RestoreState;
 use crate::{FeatureLevel, Machine};
 use labkeeper_alarm::Alarm;
 use labkeeper_model::system_alarm::Subject;
-use labkeeper_model::{AlarmId, CommandId, Name, SystemAlarm, TagPath};
+use labkeeper_model::{AlarmId, Name, TagPath};
 use std::collections::BTreeSet;
 
 impl Machine {
@@ -51,35 +51,16 @@ impl Machine {
         if self.feature_level < FeatureLevel::Five {
             return BTreeSet::new();
         }
-        if let Some(interlock) = self.interlock_of_alarm(id) {
-            return self.segments_of_tags(&interlock.tags);
-        }
-        let Some((kind, subject)) = parts(id) else {
-            return BTreeSet::new();
-        };
 
-        match kind.subject() {
-            Subject::Segment => self.configured_segment(subject).into_iter().collect(),
-            Subject::Device | Subject::Program => {
-                self.segment_of_device(subject).into_iter().collect()
+        match parts(id).map(|(kind, subject)| (kind.subject(), subject)) {
+            Some((Subject::Segment, segment)) => {
+                self.configured_segment(segment).into_iter().collect()
             }
-            Subject::Command => {
-                let command = CommandId::parse(subject).and_then(|id| self.commands.get(&id));
-                self.segments_of_tags(command.map(|command| &command.tag))
+            Some((Subject::Device | Subject::Program, device)) => {
+                self.segment_of_device(device).into_iter().collect()
             }
-            Subject::Preset => self.segments_of_tags(&self.tags_of_failed_restore(subject)),
-            Subject::Fixed(_) if kind == SystemAlarm::Outage => {
-                self.segments_of_tags(&self.tags_of_paused_work())
-            }
-            Subject::Fixed(_) if kind == SystemAlarm::OutageHolds => {
-                self.segments_of_tags(self.tags_held_after_outage())
-            }
-            Subject::Fixed(_)
-            | Subject::Node
-            | Subject::Publisher
-            | Subject::Route
-            | Subject::Sink
-            | Subject::Token => BTreeSet::new(),
+            None if self.interlock_of_alarm(id).is_none() => BTreeSet::new(),
+            _ => self.segments_of_tags(&self.alarm_tags(id)),
         }
     }
 
@@ -101,7 +82,7 @@ impl Machine {
     }
 
     /// Returns the tags of the newest failed restore of a preset.
-    fn tags_of_failed_restore(&self, preset: &str) -> Vec<TagPath> {
+    pub(super) fn tags_of_failed_restore(&self, preset: &str) -> Vec<TagPath> {
         let newest = self.restores.iter().rfind(|restore| {
             restore.state == RestoreState::Failed && restore.request.preset.as_str() == preset
         });
@@ -112,7 +93,7 @@ impl Machine {
         }
     }
 
-    fn tags_of_paused_work(&self) -> Vec<TagPath> {
+    pub(super) fn tags_of_paused_work(&self) -> Vec<TagPath> {
         self.suspended_work()
             .filter(|(work, _)| self.is_paused_by_outage(work))
             .flat_map(|(work, _)| self.tags_used_by(work))

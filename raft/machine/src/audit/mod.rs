@@ -51,6 +51,21 @@ impl AuditEntry {
             _ => false,
         }
     }
+
+    /// Returns the interlock, if the entry records that a trip has made an output safe. The logbook
+    /// lists that too.
+    pub fn forcing_interlock(&self) -> Option<Message> {
+        if self.action != "interlock" {
+            return None;
+        }
+        if let Some([_, interlock]) = self.detail.arguments(&catalog::safe_value_forced) {
+            return Some(interlock);
+        }
+
+        let safe_action = self.detail.arguments(&catalog::safe_action_sent);
+        let [interlock] = safe_action.or_else(|| self.detail.arguments(&catalog::stopped_by))?;
+        Some(interlock)
+    }
 }
 
 /// The content of an audit entry, without its number and time.

@@ -66,7 +66,7 @@ pub(super) fn alarms(alarms: Vec<v1::AlarmStatus>) -> Vec<v1::AlarmStatus> {
             .out_of_service
             .map(|out| only!(out as AlarmOutOfService: since_unix_ns)),
         ..only!(full as AlarmStatus: alarm, state, letter, priority, occurrence, active, acknowledged, acknowledged_unix_ns, latched, severity,
-            raised_unix_ns, since_unix_ns, value, label, unit, suppressed, chattering, segments)
+            raised_unix_ns, since_unix_ns, value, label, unit, suppressed, chattering, segments, devices, tags)
     };
 
     alarms
