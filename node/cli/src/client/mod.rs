@@ -23,6 +23,7 @@ pub(crate) mod stream;
 pub(crate) mod trust;
 
 use super::error::CliError;
+use super::output::terminal;
 use clap::Args as _;
 pub(super) use connection::Channel;
 use connection::is_socket;
@@ -31,8 +32,10 @@ use futures::future::LocalBoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use identity::whoami;
-use labkeeper_config::is_host_port;
+use labkeeper_config::{Zone, is_host_port};
 use labkeeper_model::ErrorCode;
+use labkeeper_proto::v1;
+use labkeeper_proto::v1::cluster_service_client::ClusterServiceClient;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Mutex;
@@ -136,6 +139,9 @@ pub(super) enum Retry {
 /// Sends a request to one node, given a connection and a timeout, and stores the response. The type
 /// is erased so that `Client::race` is compiled once instead of once per request type.
 type AttemptFn<'a> = dyn Fn(Channel, Duration) -> LocalBoxFuture<'a, Result<(), Status>> + 'a;
+
+/// How long a terminal waits for the site's time zone. The node has just responded.
+const ZONE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A call in progress. It is boxed, so that the futures that await it do not repeat its drop code.
 type CallFuture<'a, T> = LocalBoxFuture<'a, Result<T, Failure>>;
@@ -283,8 +289,29 @@ impl Client {
                 .await?;
             }
 
-            self.race(deadline, retry, send).await
+            self.race(deadline, retry, send).await?;
+            if terminal::should_request_zone() {
+                self.fetch_site_zone().await;
+            }
+            Ok(())
         })
+    }
+
+    /// Lets the terminal show times in the site's zone. If that fails, they are shown in UTC.
+    async fn fetch_site_zone(&self) {
+        let call = async |channel, _| {
+            ClusterServiceClient::new(channel)
+                .max_decoding_message_size(RESPONSE_BYTES_MAX)
+                .get_cluster_status(v1::GetClusterStatusRequest::default())
+                .await
+        };
+
+        let deadline = Instant::now() + ZONE_TIMEOUT;
+        if let Ok(status) = self.call_until(deadline, Retry::Idempotent, call).await
+            && let Ok(Zone(zone)) = status.into_inner().timezone.parse()
+        {
+            terminal::set_zone(zone);
+        }
     }
 
     async fn race(

@@ -10,6 +10,7 @@ mod printable;
 pub(crate) mod prompt;
 pub(crate) mod reading;
 pub(crate) mod screen;
+pub(crate) mod terminal;
 pub(crate) mod value;
 
 use super::error::CliError;

@@ -1,7 +1,7 @@
 //! Formats tag readings for `get` and `watch`, as JSON and as table rows.
 
 use super::row;
-use super::value;
+use super::{terminal, value};
 use crate::commands::tags::drift_and_hold::{Drift, DriftJson, Hold, HoldJson};
 use crate::commands::tags::ramp::{Ramp, RampJson};
 use crate::error::CliError;
@@ -244,16 +244,27 @@ impl Reading {
                 .map_or_else(|| self.format_value(value), str::to_owned)
         };
         let value = self.sample.value.as_ref();
-        let rounded = if let Some(Value::F64(number)) = value {
-            self.display.format_number(*number)
-        } else {
-            None
-        };
+        let declared = value.and_then(|value| self.declared_text(value));
 
         let mut cells = self.row(now);
-        cells[1] = rounded.unwrap_or_else(|| labelled(value));
+        cells[1] = declared.unwrap_or_else(|| self.format_value(value));
         cells[6] = self.describe_setpoint(labelled);
         cells
+    }
+
+    /// Formats a value with the digits or the label that this tag declares, if any.
+    pub(crate) fn declared_text(&self, value: &Value) -> Option<String> {
+        if let Value::F64(number) = value
+            && let Some(rounded) = self.display.format_number(*number)
+        {
+            return Some(rounded);
+        }
+
+        let label = self
+            .display
+            .label(value)
+            .or_else(|| self.labels.label(value));
+        label.map(str::to_owned)
     }
 
     /// Returns the quality for a reader. A tag that is never read has none, which is no fault.
@@ -326,7 +337,7 @@ impl Reading {
         let time = if self.sample.time == Timestamp(0) {
             "-".to_owned()
         } else {
-            value::time_for_display(&value::time(self.sample.time))
+            terminal::sample_time(&value::time(self.sample.time))
         };
         let value = self.format_value(self.sample.value.as_ref());
         [

@@ -1,8 +1,8 @@
 //! Parses and formats values, timestamps and durations for the command line and JSON.
 
+use super::terminal;
 use labkeeper_model::{Timestamp, Value};
 use serde_json::json;
-use std::io::IsTerminal as _;
 use std::time::Duration;
 
 /// Parses a value from the command line: `true` or `false`, an integer, or a real number (including
@@ -114,16 +114,6 @@ pub(crate) fn time(time: Timestamp) -> String {
         .to_string()
 }
 
-/// Removes the digits below a millisecond from the result of [`time`], if standard output is a
-/// terminal.
-pub(crate) fn time_for_display(time: &str) -> String {
-    if std::io::stdout().is_terminal() {
-        to_milliseconds(time)
-    } else {
-        time.to_owned()
-    }
-}
-
 /// Formats the result of [`time`] with exactly three decimals.
 pub(crate) fn to_milliseconds(time: &str) -> String {
     time.parse::<jiff::Timestamp>()
@@ -137,6 +127,10 @@ pub(crate) fn age(time: Timestamp, now: Timestamp) -> String {
 
 /// Formats a duration in the same way as [`age`].
 pub(crate) fn span(span: Duration) -> String {
+    if terminal::is_terminal() && span.as_secs() >= 3_600 {
+        return in_two_units(span);
+    }
+
     match span.as_secs_f64() {
         s if s < 10.0 => format!("{s:.1} s"),
         s if s < 120.0 => format!("{s:.0} s"),
@@ -144,6 +138,22 @@ pub(crate) fn span(span: Duration) -> String {
         s if s < 172_800.0 => format!("{:.0} h", s / 3_600.0),
         s => format!("{:.0} d", s / 86_400.0),
     }
+}
+
+/// Formats an hour or more as the web UI does, such as `2 h 29 min` or `3 d 4 h`.
+fn in_two_units(span: Duration) -> String {
+    let minutes = span.as_secs().saturating_add(30) / 60;
+    let hours = (minutes + 30) / 60;
+    let (large, small) = if minutes < 48 * 60 {
+        ((minutes / 60, "h"), (minutes % 60, "min"))
+    } else {
+        ((hours / 24, "d"), (hours % 24, "h"))
+    };
+
+    if small.0 == 0 {
+        return format!("{} {}", large.0, large.1);
+    }
+    format!("{} {} {} {}", large.0, large.1, small.0, small.1)
 }
 
 /// Formats a number with a noun that has a regular plural: `1 change`, `2 changes`.
@@ -154,6 +164,12 @@ pub(crate) fn count(number: usize, noun: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn long_duration_keeps_its_second_unit() {
+        let texts = [118, 120, 149, 76 * 60].map(|min| in_two_units(Duration::from_secs(min * 60)));
+        assert_eq!(texts, ["1 h 58 min", "2 h", "2 h 29 min", "3 d 4 h"]);
+    }
 
     #[test]
     fn input_parses_as_the_narrowest_type() {

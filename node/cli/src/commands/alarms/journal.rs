@@ -5,8 +5,8 @@ use super::service;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
 use crate::output::reading::bad_response;
+use crate::output::terminal;
 use crate::output::value;
-use crate::output::value::time_for_display;
 use crate::output::{JsonLayout, Output, row};
 use labkeeper_proto::convert::value_opt;
 use labkeeper_proto::v1;
@@ -124,7 +124,7 @@ impl EntryJson {
         let event = format!("{}#{}", self.alarm, self.occurrence);
         row([
             &self.number.to_string(),
-            &time_for_display(&self.time),
+            &terminal::time(&self.time),
             &self.transition,
             &event,
             &self.state,

@@ -14,6 +14,7 @@ mod watch;
 
 use crate::client::{Channel, Client, ClientArgs, PAGE_SIZE, RESPONSE_BYTES_MAX, Retry};
 use crate::error::CliError;
+use crate::output::terminal;
 use crate::output::{JsonLayout, Output};
 use labkeeper_proto::convert::urgency;
 use labkeeper_proto::v1;
@@ -112,9 +113,12 @@ async fn list(args: &ListArgs) -> Result<(), CliError> {
     let output = Output {
         json: args.client.json,
     };
-    let list = json::ListJson::try_from(response)?;
+    let mut list = json::ListJson::try_from(response)?;
     if output.json {
         return output.json(&list, JsonLayout::Document);
+    }
+    if terminal::is_terminal() {
+        show::apply_digits(&Client::new(&args.client)?, &mut list.alarms).await;
     }
 
     for flood in list.floods.iter().filter(|flood| flood.ended.is_none()) {

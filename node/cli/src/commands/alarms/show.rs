@@ -2,10 +2,11 @@
 
 use super::json::{AlarmJson, ListJson};
 use crate::client::{Client, ClientArgs};
+use crate::commands::tags::formats::TagFormats;
 use crate::error::CliError;
-use crate::output::value::time_for_display;
+use crate::output::terminal;
 use crate::output::{JsonLayout, Output, row};
-use labkeeper_model::{ErrorCode, SystemAlarm};
+use labkeeper_model::{ErrorCode, SystemAlarm, Value};
 use labkeeper_proto::v1;
 
 /// Arguments of `show`.
@@ -73,6 +74,22 @@ async fn read_errors(client: &Client, alarm: &str) -> Vec<String> {
         .unwrap_or_default()
 }
 
+/// Shows each value with the digits of its tag.
+pub(super) async fn apply_digits(client: &Client, alarms: &mut [AlarmJson]) {
+    fn tag_of(alarm: &AlarmJson) -> &str {
+        alarm.alarm.rsplit_once('/').unwrap_or_default().0
+    }
+    let with_number = alarms.iter().filter(|alarm| alarm.value.is_f64());
+    let formats = TagFormats::fetch(client, with_number.map(tag_of).collect()).await;
+
+    for alarm in alarms.iter_mut().filter(|alarm| alarm.value.is_f64()) {
+        let number = alarm.value.as_f64().map(Value::F64);
+        if let Some(text) = number.and_then(|number| formats.text(tag_of(alarm), &number)) {
+            alarm.shown = format!("{text} {}", alarm.unit).trim_end().to_owned();
+        }
+    }
+}
+
 /// Returns the alarms as table rows, starting with the header.
 pub(super) fn rows(alarms: &[AlarmJson]) -> Vec<Vec<String>> {
     let header = row(["ALARM", "STATE", "PRIORITY", "VALUE", "SINCE", "REMARK"]);
@@ -94,13 +111,16 @@ pub(super) fn cells(alarm: &AlarmJson) -> Vec<String> {
         &state(alarm),
         &alarm.priority,
         &value,
-        since(alarm),
+        &since(alarm),
         &remark,
     ])
 }
 
-fn since(alarm: &AlarmJson) -> &str {
-    alarm.since.as_deref().unwrap_or("-")
+/// A person wants to know how long the condition has lasted, which an acknowledgement does not change.
+fn since(alarm: &AlarmJson) -> String {
+    let shows_raised = terminal::is_terminal() && alarm.active;
+    let raised = alarm.raised.as_ref().filter(|_| shows_raised);
+    terminal::time(raised.or(alarm.since.as_ref()).map_or("-", String::as_str))
 }
 
 /// Returns the event name, which `alarms ack` takes.
@@ -110,11 +130,11 @@ fn event(alarm: &AlarmJson) -> String {
 
 fn state(alarm: &AlarmJson) -> String {
     let chattering = if alarm.chattering { ", chattering" } else { "" };
-    format!(
-        "{} {}{chattering}",
-        alarm.letter,
-        alarm.state.replace('_', " ")
-    )
+    let words = format!("{}{chattering}", alarm.state.replace('_', " "));
+    if terminal::is_terminal() {
+        return words;
+    }
+    format!("{} {words}", alarm.letter)
 }
 
 /// Returns the most important additional information about the alarm.
@@ -127,7 +147,7 @@ fn remark(alarm: &AlarmJson) -> String {
         format!(
             "shelved by {} until {}: {}",
             shelf.by,
-            time_for_display(&shelf.until),
+            terminal::time(&shelf.until),
             shelf.reason
         )
     });
@@ -153,7 +173,7 @@ fn remark(alarm: &AlarmJson) -> String {
 
 fn lines(alarm: &AlarmJson) -> Vec<String> {
     let since = alarm.since.as_ref().map_or_else(String::new, |since| {
-        format!(" since {}", time_for_display(since))
+        format!(" since {}", terminal::time(since))
     });
     let mut lines = vec![format!(
         "{}: {}{since}, {} priority",
@@ -170,7 +190,7 @@ fn lines(alarm: &AlarmJson) -> Vec<String> {
     add("value", &alarm.shown);
     add(
         "raised",
-        &time_for_display(alarm.raised.as_deref().unwrap_or_default()),
+        &terminal::time(alarm.raised.as_deref().unwrap_or_default()),
     );
     add(
         "acknowledged by",
@@ -206,7 +226,7 @@ fn lines(alarm: &AlarmJson) -> Vec<String> {
     for comment in &alarm.comments {
         lines.push(format!(
             "  {} {} (#{}): {}",
-            time_for_display(&comment.time),
+            terminal::time(&comment.time),
             comment.by,
             comment.occurrence,
             comment.text

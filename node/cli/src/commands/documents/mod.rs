@@ -11,6 +11,7 @@ mod warnings;
 
 use crate::client::{Client, ClientArgs};
 use crate::error::CliError;
+use crate::output::terminal;
 use crate::output::{JsonLayout, Output, note, row, value};
 use labkeeper_machine::documents::DocumentKind;
 use labkeeper_model::{ErrorCode, Timestamp};
@@ -109,7 +110,7 @@ impl RevisionJson {
             self.name.clone(),
             revision,
             self.author.clone(),
-            self.time.clone(),
+            terminal::time(&self.time),
         ]
     }
 }

@@ -5,6 +5,7 @@ use super::{import_parquet, remove, time};
 use crate::client::{Client, ClientArgs, Retry};
 use crate::commands::site::fetch_config;
 use crate::error::CliError;
+use crate::output::terminal;
 use crate::output::{JsonLayout, Output, note, row};
 use futures::stream;
 use labkeeper_config::{
@@ -785,8 +786,8 @@ fn show(tags: &[TagCount], sender: &Sender<'_>, output: Output) -> Result<(), Cl
         row([
             &count.tag,
             &imported(count).to_string(),
-            &time(count.from_ms),
-            &time(count.to_ms),
+            &terminal::time(&time(count.from_ms)),
+            &terminal::time(&time(count.to_ms)),
         ])
     };
     output.table(

@@ -18,6 +18,7 @@ pub(crate) mod zone;
 use super::tags::get::{check_selectors, complete_names};
 use crate::client::failure::Failure;
 use crate::client::{Client, ClientArgs, RESPONSE_BYTES_MAX, Retry};
+use crate::commands::tags::formats::TagFormats;
 use crate::error::CliError;
 use crate::output::reading::bad_response;
 use crate::output::{JsonLayout, Output, note};
@@ -237,6 +238,9 @@ pub(crate) async fn run(mut args: HistoryArgs) -> Result<(), CliError> {
             .collect::<Vec<_>>(),
     )?;
 
+    let tags = results.iter().map(|result| result.tag.as_str());
+    let formats = TagFormats::fetch(&client, tags.filter(|_| is_text).collect()).await;
+
     match results.as_slice() {
         [one] if output.json && Series::parse(&args.tags[0]).is_ok() => {
             output.json(&json::tag(one)?, JsonLayout::Document)
@@ -248,10 +252,11 @@ pub(crate) async fn run(mut args: HistoryArgs) -> Result<(), CliError> {
                 .collect::<Result<Vec<_>, _>>()?,
             JsonLayout::Document,
         ),
-        [one] => show::one(one, range, output),
+        [one] => show::one(one, &formats, range, output),
         several => show::several(
             several,
             &last::values(&client, &request, several).await?,
+            &formats,
             range,
             output,
         ),

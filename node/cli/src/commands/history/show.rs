@@ -1,11 +1,14 @@
 //! Prints the history of tags as text.
 
 use super::{TagResult, TimeRange, sparkline, time};
+use crate::commands::tags::formats::TagFormats;
 use crate::error::CliError;
 use crate::output::reading::bad_response;
-use crate::output::value::{number_to_text, span};
+use crate::output::terminal;
+use crate::output::value::{number_to_text, parse, span};
 use crate::output::{Output, row};
 use labkeeper_history::wire::{self, Row};
+use labkeeper_model::{Timestamp, Value};
 use labkeeper_proto::v1;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +18,12 @@ const SINGLE_TAG_WIDTH: usize = 72;
 const MULTI_TAG_WIDTH: usize = 32;
 
 /// Prints one tag: its sparkline, a table, and its gaps with their reasons.
-pub(super) fn one(result: &TagResult, range: TimeRange, output: Output) -> Result<(), CliError> {
+pub(super) fn one(
+    result: &TagResult,
+    formats: &TagFormats,
+    range: TimeRange,
+    output: Output,
+) -> Result<(), CliError> {
     let rows = rows(result)?;
     output.line(format!("{}  {}", result.tag, units(result)).trim_end())?;
     output.line(sparkline::line(
@@ -39,11 +47,13 @@ pub(super) fn one(result: &TagResult, range: TimeRange, output: Output) -> Resul
             let min_max_cells = is_aggregated.then(|| {
                 row.min_max.map_or_else(
                     || ["-".into(), "-".into()],
-                    |(min, max)| [min, max].map(|end| format_number(end, spread)),
+                    |(min, max)| [min, max].map(|end| number(formats, &result.tag, end, spread)),
                 )
             });
             let quality = row.quality.to_string();
-            [time(row.time_ms), value_in_series(row, value_type, spread)]
+            let value = declared_text(formats, &result.tag, row, value_type)
+                .unwrap_or_else(|| value_in_series(row, value_type, spread));
+            [row_time(row), value]
                 .into_iter()
                 .chain(min_max_cells.into_iter().flatten())
                 .chain([quality])
@@ -60,8 +70,8 @@ pub(super) fn one(result: &TagResult, range: TimeRange, output: Output) -> Resul
     result.gaps.iter().try_for_each(|gap| {
         output.line(format!(
             "gap  {} to {} ({}): {}",
-            time(gap.from_unix_ms),
-            time(gap.to_unix_ms),
+            terminal::time(&time(gap.from_unix_ms)),
+            terminal::time(&time(gap.to_unix_ms)),
             format_gap_duration(gap),
             gap.why
         ))
@@ -72,6 +82,7 @@ pub(super) fn one(result: &TagResult, range: TimeRange, output: Output) -> Resul
 pub(super) fn several(
     results: &[TagResult],
     last: &BTreeMap<String, String>,
+    formats: &TagFormats,
     range: TimeRange,
     output: Output,
 ) -> Result<(), CliError> {
@@ -82,14 +93,15 @@ pub(super) fn several(
         lines.push(vec![
             tag.tag.clone(),
             sparkline::line(&rows, &tag.gaps, range, MULTI_TAG_WIDTH),
-            format_number(min, max - min),
-            format_number(max, max - min),
+            number(formats, &tag.tag, min, max - min),
+            number(formats, &tag.tag, max, max - min),
             last.get(&tag.tag)
                 .cloned()
                 .or_else(|| {
-                    rows.last()
-                        .filter(|row| row.min_max.is_none())
-                        .map(|row| value_in_series(row, latest_type(tag), max - min))
+                    rows.last().filter(|row| row.min_max.is_none()).map(|row| {
+                        declared_text(formats, &tag.tag, row, latest_type(tag))
+                            .unwrap_or_else(|| value_in_series(row, latest_type(tag), max - min))
+                    })
                 })
                 .unwrap_or_else(|| "-".to_owned()),
             units(tag),
@@ -142,6 +154,43 @@ fn latest_type(result: &TagResult) -> &str {
 /// Formats a value of the given tag type in the same way as `labkeeper get`, unless it is a mean.
 pub(super) fn value(row: &Row<'_>, value_type: &str) -> String {
     value_in_series(row, value_type, 0.0)
+}
+
+/// Piped output has whole seconds. At a terminal, a sample has its milliseconds.
+fn row_time(row: &Row<'_>) -> String {
+    if terminal::is_terminal() && row.min_max.is_none() {
+        let exact = crate::output::value::time(Timestamp::from_millis(row.time_ms));
+        return terminal::sample_time(&exact);
+    }
+    terminal::time(&time(row.time_ms))
+}
+
+/// Formats a row with the digits or the label of its tag. A mean has no label.
+fn declared_text(
+    formats: &TagFormats,
+    tag: &str,
+    row: &Row<'_>,
+    value_type: &str,
+) -> Option<String> {
+    if !row.value.is_finite() || row.text.is_some() {
+        return None;
+    }
+
+    let value = match value_type {
+        _ if row.min_max.is_some() => Value::F64(row.value),
+        "bool" => Value::Bool(row.value != 0.0),
+        _ => parse(&row.value.to_string()),
+    };
+    formats
+        .text(tag, &value)
+        .or_else(|| formats.text(tag, &Value::F64(row.value)))
+}
+
+fn number(formats: &TagFormats, tag: &str, number: f64, spread: f64) -> String {
+    let declared = formats.text(tag, &Value::F64(number));
+    declared
+        .filter(|_| number.is_finite())
+        .unwrap_or_else(|| format_number(number, spread))
 }
 
 fn value_in_series(row: &Row<'_>, value_type: &str, spread: f64) -> String {

@@ -5,6 +5,7 @@ use super::time_arg::TimeArg;
 use crate::client::{Client, ClientArgs, RESPONSE_BYTES_MAX, Retry};
 use crate::error::CliError;
 use crate::output::note;
+use crate::output::terminal;
 use jiff::tz::TimeZone;
 use labkeeper_config::Zone;
 use labkeeper_host::clock;
@@ -71,6 +72,9 @@ impl ZoneArgs {
         client: &ClientArgs,
         is_needed: bool,
     ) -> Result<TimeZone, CliError> {
+        if let Some(ZoneChoice::Named(zone)) = &self.zone {
+            terminal::set_zone(zone.0.clone());
+        }
         if !is_needed {
             return Ok(TimeZone::UTC);
         }

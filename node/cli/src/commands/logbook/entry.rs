@@ -1,5 +1,6 @@
 //! Formats logbook entries as text, JSON and CSV.
 
+use crate::output::terminal;
 use crate::output::{printable, printable_lines, value};
 use labkeeper_model::Timestamp;
 use labkeeper_model::csv_escape::escape_cell;
@@ -60,7 +61,7 @@ impl VersionJson {
         let times: Vec<String> = [&self.time]
             .into_iter()
             .chain(&self.end)
-            .map(|time| to_seconds(time))
+            .map(|time| terminal::time(&to_seconds(time)))
             .collect();
         times.join(" to ")
     }

@@ -50,7 +50,7 @@ pub(super) struct DownloadArgs {
     client: ClientArgs,
 }
 
-fn service(channel: Channel) -> RunDataServiceClient<Channel> {
+pub(super) fn service(channel: Channel) -> RunDataServiceClient<Channel> {
     RunDataServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
 }
 

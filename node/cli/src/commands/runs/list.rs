@@ -1,10 +1,11 @@
 //! Lists and prints runs, programs and queues.
 
-use super::{fetch_programs, service};
+use super::{data, fetch_programs, service};
 use crate::client::{Client, ClientArgs, Retry};
 use crate::commands::history::time_arg::TimeArg;
 use crate::commands::history::zone::ZoneArgs;
 use crate::error::CliError;
+use crate::output::terminal;
 use crate::output::{JsonLayout, Output, note, row, value};
 use labkeeper_model::{Timestamp, Value};
 use labkeeper_proto::v1;
@@ -111,11 +112,32 @@ pub(super) async fn list(args: ListArgs, text: String) -> Result<(), CliError> {
     if runs.is_empty() {
         return output.line("no runs were found");
     }
+    for run in &mut runs {
+        count_rows_so_far(&client, run).await;
+    }
     output.table(&table(&runs))?;
     if has_more {
         note("there are older runs; raise --limit, or narrow the search");
     }
     Ok(())
+}
+
+/// Updates the rows of a run in progress, whose record gets their number only at intervals. If they
+/// cannot be counted, that number stays.
+pub(super) async fn count_rows_so_far(client: &Client, run: &mut v1::RunRecord) {
+    if run.state != "running" {
+        return;
+    }
+
+    let request = v1::ReadRunRowsRequest {
+        run: run.id,
+        limit: Some(0),
+        ..Default::default()
+    };
+    let call = async |channel, _| data::service(channel).read_run_rows(request.clone()).await;
+    if let Ok(page) = client.call(Retry::Idempotent, call).await {
+        run.rows = run.rows.max(page.into_inner().row_count);
+    }
 }
 
 fn table(runs: &[v1::RunRecord]) -> Vec<Vec<String>> {
@@ -160,7 +182,7 @@ fn table(runs: &[v1::RunRecord]) -> Vec<Vec<String>> {
 }
 
 fn display_time(unix_ns: i64) -> String {
-    value::time_for_display(&value::time(Timestamp(unix_ns)))
+    terminal::time(&value::time(Timestamp(unix_ns)))
 }
 
 fn decode(value: Option<&v1::Value>) -> Option<Value> {

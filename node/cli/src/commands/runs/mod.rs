@@ -79,10 +79,12 @@ pub(crate) async fn run(args: RunsArgs) -> Result<(), CliError> {
     match args.command.unwrap_or(RunsCommand::Ls(args.list)) {
         RunsCommand::Ls(args) => list::list(args, String::new()).await,
         RunsCommand::Search { words, list: args } => list::list(args, words.join(" ")).await,
-        RunsCommand::Show(args) => list::show(
-            &args.client,
-            &fetch(&Client::new(&args.client)?, args.id).await?,
-        ),
+        RunsCommand::Show(args) => {
+            let client = Client::new(&args.client)?;
+            let mut run = fetch(&client, args.id).await?;
+            list::count_rows_so_far(&client, &mut run).await;
+            list::show(&args.client, &run)
+        }
         RunsCommand::Queue(args) => list::queues(args).await,
         RunsCommand::Start(args) => start::start(args).await,
         RunsCommand::Wait(args) => start::wait(&args.client, args.id).await,

@@ -3,6 +3,7 @@
 
 use crate::client::{Channel, Client, ClientArgs, Retry};
 use crate::error::CliError;
+use crate::output::terminal;
 use crate::output::value;
 use crate::output::{JsonLayout, Output, row};
 use labkeeper_host::clock;
@@ -162,7 +163,7 @@ impl RouteJson {
             &to,
             &waiting,
             &sent,
-            self.told_at.as_deref().unwrap_or("-"),
+            &terminal::time(self.told_at.as_deref().unwrap_or("-")),
             &given_up,
             failing,
         ])
@@ -173,7 +174,7 @@ impl NotificationJson {
     fn cells(&self) -> Vec<String> {
         let number = self.number.to_string();
         let attempts = self.attempts.to_string();
-        let next = self.next.as_deref().unwrap_or("abandoned");
+        let next = terminal::time(self.next.as_deref().unwrap_or("abandoned"));
         let error = self.error.as_deref().unwrap_or("-");
         row([
             &number,
@@ -181,7 +182,7 @@ impl NotificationJson {
             &self.transition,
             &self.alarm,
             &attempts,
-            next,
+            &next,
             error,
         ])
     }

@@ -5,6 +5,7 @@ use crate::client::identity::new_id;
 use crate::client::{Channel, Client, ClientArgs, Retry, positive_duration};
 use crate::error::CliError;
 use crate::output::reading::bad_response;
+use crate::output::terminal;
 use crate::output::value;
 use crate::output::{JsonLayout, Output, row};
 use labkeeper_model::Timestamp;
@@ -121,7 +122,9 @@ impl InterlockJson {
         let defeat = self.defeat.as_ref().map(|defeat| {
             format!(
                 ", defeated by {} until {}: {}",
-                defeat.by, defeat.until, defeat.reason
+                defeat.by,
+                terminal::time(&defeat.until),
+                defeat.reason
             )
         });
         format!(
@@ -136,7 +139,7 @@ impl InterlockJson {
     fn cells(&self) -> Vec<String> {
         let defeated = self.defeat.as_ref().map_or_else(
             || "-".to_owned(),
-            |defeat| format!("by {} until {}", defeat.by, defeat.until),
+            |defeat| format!("by {} until {}", defeat.by, terminal::time(&defeat.until)),
         );
         row([
             &self.name,

@@ -4,6 +4,7 @@ use crate::client::{Client, ClientArgs, RESPONSE_BYTES_MAX, Retry};
 use crate::error::{CliError, ErrorJson};
 use crate::output::ids::shorten_ids;
 use crate::output::reading::bad_response;
+use crate::output::terminal;
 use crate::output::value;
 use crate::output::{JsonLayout, Output, note, row};
 use labkeeper_model::Timestamp;
@@ -214,8 +215,7 @@ impl CommandJson {
     }
 
     fn row(&self) -> Vec<String> {
-        let time =
-            &value::time_for_display(self.steps.first().map_or("-", |step| step.time.as_str()));
+        let time = &terminal::time(self.steps.first().map_or("-", |step| step.time.as_str()));
         let error = self.error.as_ref().map_or_else(String::new, |error| {
             if self.stopped_by.is_empty() {
                 format!("{} {}", error.code, error.message)

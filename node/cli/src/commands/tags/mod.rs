@@ -6,6 +6,7 @@ pub(crate) mod cancel;
 pub(crate) mod control;
 pub(crate) mod countersign;
 pub(crate) mod drift_and_hold;
+pub(crate) mod formats;
 pub(crate) mod get;
 pub(crate) mod interlocks;
 pub(crate) mod list;

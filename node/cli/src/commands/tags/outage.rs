@@ -4,6 +4,7 @@
 use crate::client::identity::new_id;
 use crate::client::{Channel, Client, ClientArgs, Retry};
 use crate::error::CliError;
+use crate::output::terminal;
 use crate::output::{JsonLayout, Output, value};
 use labkeeper_model::Timestamp;
 use labkeeper_proto::v1;
@@ -99,10 +100,7 @@ async fn list(args: &ClientArgs) -> Result<(), CliError> {
     for item in &work {
         output.line(&item.name)?;
         output.line(format!("  {}", item.description))?;
-        output.line(format!(
-            "  interrupted at {}",
-            value::time_for_display(&since(item))
-        ))?;
+        output.line(format!("  interrupted at {}", terminal::time(&since(item))))?;
         if item.outage_ms > 0 {
             let length = value::span(Duration::from_millis(item.outage_ms));
             output.line(format!("  without control for {length}"))?;

@@ -6,6 +6,7 @@ use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs};
 use crate::error::CliError;
 use crate::output::loss::{LossArgs, send_checked};
+use crate::output::terminal;
 use crate::output::{Output, columns, note, row};
 use labkeeper_proto::v1;
 use serde_json::{Value, json};
@@ -172,7 +173,7 @@ fn cells(client: &v1::Stranger) -> Vec<String> {
     .into_iter()
     .flatten()
     .collect();
-    let when = time(client.last_unix_ms).unwrap_or_default();
+    let when = terminal::time(&time(client.last_unix_ms).unwrap_or_default());
 
     row([
         &client.address,

@@ -1,6 +1,7 @@
 //! Tells the user which grants a command has replaced, and who had set them.
 
 use crate::client::{Client, Retry};
+use crate::output::terminal;
 use crate::output::{note, value};
 use labkeeper_model::Timestamp;
 use labkeeper_proto::v1;
@@ -67,7 +68,7 @@ impl Replaced {
             return format!("previous grants: {grants}");
         };
 
-        let time = value::time_for_display(&value::time(Timestamp(entry.time_unix_ns)));
+        let time = terminal::time(&value::time(Timestamp(entry.time_unix_ns)));
         format!("previous grants: {grants} (set by {}, {time})", entry.actor)
     }
 }

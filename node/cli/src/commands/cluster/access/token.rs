@@ -4,6 +4,7 @@ use super::{call_at_most_once, call_idempotent, parse_grant, parse_name, print_r
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs, positive_duration};
 use crate::error::CliError;
+use crate::output::terminal;
 use crate::output::{Output, columns, note, row};
 use labkeeper_model::ErrorCode;
 use labkeeper_model::access::CredentialId;
@@ -207,7 +208,7 @@ fn id_by_label(tokens: &[v1::TokenStatus], label: &str) -> Result<String, CliErr
 fn cells(token: &v1::TokenStatus) -> Vec<String> {
     let or_placeholder =
         |text: &str, otherwise: &str| if text.is_empty() { otherwise } else { text }.to_owned();
-    let when = |unix_ms| time(unix_ms).unwrap_or_else(|| "-".to_owned());
+    let when = |unix_ms| terminal::time(time(unix_ms).as_deref().unwrap_or("-"));
     row([
         &token.token_id,
         &or_placeholder(&token.label, "(session)"),

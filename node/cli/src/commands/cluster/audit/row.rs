@@ -5,6 +5,7 @@
 use crate::error::CliError;
 use crate::output::ids::shorten_ids;
 use crate::output::row;
+use crate::output::terminal;
 use crate::output::value;
 use hex::FromHex as _;
 use labkeeper_machine::AuditEntry;
@@ -205,7 +206,7 @@ pub(super) fn table(rows: &[AuditRow]) -> Vec<Vec<String>> {
         let refused = entry.refused.as_deref().unwrap_or("");
         row([
             &entry.number.to_string(),
-            &value::time_for_display(&entry.time),
+            &terminal::time(&entry.time),
             &entry.by,
             &entry.action,
             &entry.target,

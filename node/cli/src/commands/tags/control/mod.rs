@@ -9,6 +9,7 @@ mod renewal;
 use crate::client::identity::new_id;
 use crate::client::{Channel, Client, ClientArgs, Retry, positive_duration};
 use crate::error::CliError;
+use crate::output::terminal;
 use crate::output::{JsonLayout, Output, columns, row};
 use json::{ControlJson, ListJson};
 use labkeeper_proto::v1;
@@ -151,7 +152,7 @@ fn cells(control: &ControlJson) -> Vec<String> {
     row([
         &control.scope,
         &control.holder,
-        &control.until,
+        &terminal::time(&control.until),
         requester,
         &control.reason,
     ])
