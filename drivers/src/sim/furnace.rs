@@ -11,11 +11,13 @@
 //! | input:15 | i16, scale 0.1 | r | degC | temperature of the cabinet |
 //! | input:16 | u32 | r | s | time with heaters on |
 //! | input:20 | u64 | r | J | energy since power-on |
+//! | input:24 | f32 | r | L/min | flow of the cooling water |
 //! | input:30 | string(20) | r | | serial number |
 //! | holding:0, 2, 4 | f32 | rw | degC | setpoint of each zone, 0 to 1100; else exception 3 |
 //! | holding:6 | u16, scale 0.1 | rw | K/s | ramp of the working setpoints, 0.1 to 50; else exception 3 |
 //! | coil:0 | bool | rw | | heaters enabled |
 //! | coil:1 | bool | rw | | open the door (it has a motor) |
+//! | coil:2 | bool | rw | | the valve of the cooling water is open |
 //! | discrete:0 | bool | r | | the door is closed |
 //! | discrete:1 | bool | r | | heaters are on: enabled and the door closed |
 //! | discrete:2 | bool | r | | over-temperature: a zone above 1150 degC |
@@ -52,6 +54,7 @@ const OUTPUT: [Field; 3] = [
 const CABINET: Field = Field::new(Table::Input, 15, ValueType::I16).scaled(0.1);
 const HEATER_TIME: Field = Field::new(Table::Input, 16, ValueType::U32).little();
 const ENERGY: Field = Field::new(Table::Input, 20, ValueType::U64).little();
+const WATER_FLOW: Field = f32_at(Table::Input, 24);
 const SERIAL: Field = Field::new(Table::Input, 30, ValueType::Text(20));
 const SETPOINT: [Field; 3] = [
     f32_at(Table::Holding, 0),
@@ -61,6 +64,7 @@ const SETPOINT: [Field; 3] = [
 const RAMP: Field = Field::new(Table::Holding, 6, ValueType::U16).scaled(0.1);
 const HEATERS: Field = Field::bit(Table::Coil, 0);
 const OPEN_DOOR: Field = Field::bit(Table::Coil, 1);
+const WATER_VALVE: Field = Field::bit(Table::Coil, 2);
 const DOOR_CLOSED: Field = Field::bit(Table::Discrete, 0);
 const HEATERS_ON: Field = Field::bit(Table::Discrete, 1);
 const OVER_TEMPERATURE: Field = Field::bit(Table::Discrete, 2);
@@ -77,6 +81,8 @@ const LOSS: (f64, f64) = (1.2, 4e-10);
 const COUPLING: f64 = 0.8;
 /// The factor by which an open door increases the heat loss.
 const DOOR_FACTOR: f64 = 4.0;
+/// The flow of the cooling water with an open valve, in L/min.
+const FULL_FLOW: f64 = 15.0;
 
 /// One third of the tube.
 #[derive(Clone, Debug)]
@@ -97,6 +103,7 @@ pub struct Furnace {
     ramp: f64,
     heaters: bool,
     door_open: bool,
+    water_open: bool,
     cabinet: f64,
     heater_s: f64,
     energy_j: f64,
@@ -120,6 +127,7 @@ impl Furnace {
             ramp: 5.0,
             heaters: true,
             door_open: false,
+            water_open: true,
             cabinet: AMBIENT,
             heater_s: 0.0,
             energy_j: 0.0,
@@ -176,6 +184,8 @@ impl Model for Furnace {
             .with(RAMP, Value::F64(self.ramp))
             .with(HEATERS, Value::Bool(self.heaters))
             .with(OPEN_DOOR, Value::Bool(self.door_open))
+            .with(WATER_VALVE, Value::Bool(self.water_open))
+            .with(WATER_FLOW, Value::F64(0.0))
             .with(CABINET, Value::F64(self.cabinet))
             .with(HEATER_TIME, Value::U64(0))
             .with(ENERGY, Value::U64(0));
@@ -210,6 +220,7 @@ impl Model for Furnace {
         }
         self.heaters = image.is_on(HEATERS);
         self.door_open = image.is_on(OPEN_DOOR);
+        self.water_open = image.is_on(WATER_VALVE);
         Ok(())
     }
 
@@ -225,6 +236,8 @@ impl Model for Furnace {
             image.put(WORKING_SETPOINT[i], Value::F64(zone.working));
             image.put(OUTPUT[i], Value::F64(zone.output * 100.0));
         }
+        let flow = if self.water_open { FULL_FLOW } else { 0.0 };
+        image.put(WATER_FLOW, Value::F64(flow));
         image.put(CABINET, Value::F64(self.cabinet));
         image.put(HEATER_TIME, Value::U64(self.heater_s as u64));
         image.put(ENERGY, Value::U64(self.energy_j as u64));

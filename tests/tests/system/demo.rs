@@ -337,3 +337,42 @@ async fn demo_kills_the_leader_on_request_and_restarts_it() -> anyhow::Result<()
     .await?;
     demo.stop(Signal::INT).await
 }
+
+#[tokio::test]
+async fn terminal_shows_the_zone_and_labels_and_a_pipe_does_not() -> anyhow::Result<()> {
+    const VALVE: &str = "furnace/furnace-1/water_valve";
+    let mut demo = Demo::new()?;
+    demo.start(&[]).await?;
+    let endpoint = demo.ports[0].address().to_string();
+    let args = ["history", VALVE, "--from=-1min", "--zone=+05:30"];
+
+    let piped = wait::until("a recorded sample", wait::SOON, || async {
+        let piped = cli::run(&endpoint, &args).await?.with_code(0)?.out;
+        ensure!(piped.contains("true"), "{piped}");
+        Ok(piped)
+    })
+    .await?;
+    assert!(piped.contains("Z ") && !piped.contains("+05:30"), "{piped}");
+
+    // `script` runs a command in a pseudo-terminal.
+    let program = cli::Program::under_test()?;
+    let command = format!("'{}' {}", program.path.display(), args.join(" "));
+    let in_terminal = cli::Program {
+        path: "/usr/bin/script".into(),
+        ..program
+    };
+    let shown = in_terminal
+        .run(
+            &endpoint,
+            &["--quiet", "--return", "--command", &command, "/dev/null"],
+        )
+        .await?
+        .with_code(0)?
+        .out;
+    assert!(
+        shown.contains("+05:30") && shown.contains("open"),
+        "{shown}"
+    );
+
+    demo.stop(Signal::INT).await
+}

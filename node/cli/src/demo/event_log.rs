@@ -6,8 +6,8 @@ use labkeeper_model::Timestamp;
 use labkeeper_proto::v1;
 use std::collections::{BTreeSet, VecDeque};
 
-/// The number of lines kept: as many as fit below the tables on a typical terminal.
-const LINES_MAX: usize = 6;
+/// The number of lines kept: a kill, the two lines of its result, and the node's return.
+const LINES_MAX: usize = 4;
 
 /// The most recent events, oldest first, and the takeovers that were already reported.
 #[derive(Debug, Default)]
@@ -30,11 +30,12 @@ impl EventLog {
     }
 
     /// Adds the takeovers that have completed since the last poll. Returns a line for each, oldest
-    /// first.
+    /// first. Those from the node `except_from` are left out.
     pub(super) fn add_takeovers(
         &mut self,
         now: Timestamp,
         takeovers: &[v1::TakeoverStatus],
+        except_from: Option<&str>,
     ) -> Vec<String> {
         let completed: Vec<_> = takeovers
             .iter()
@@ -54,6 +55,7 @@ impl EventLog {
             .filter(|takeover| !reported.contains(&(takeover.log_index, takeover.segment.clone())))
             .collect();
         new.into_iter()
+            .filter(|takeover| except_from != Some(takeover.from.as_str()))
             .map(|takeover| self.add(now, &status::describe_takeover(takeover)))
             .collect()
     }
@@ -75,7 +77,7 @@ mod tests {
     fn each_takeover_is_reported_once_when_it_completes() {
         let mut events = EventLog::default();
         assert!(
-            events.add_takeovers(NOON, &[takeover()]).is_empty(),
+            events.add_takeovers(NOON, &[takeover()], None).is_empty(),
             "takeovers from before the first poll are not reported"
         );
         let in_progress = v1::TakeoverStatus {
@@ -85,21 +87,21 @@ mod tests {
         };
         assert!(
             events
-                .add_takeovers(NOON, &[in_progress.clone(), takeover()])
+                .add_takeovers(NOON, &[in_progress.clone(), takeover()], None)
                 .is_empty()
         );
         let completed = v1::TakeoverStatus {
             enabled_ms: Some(2_000),
             ..in_progress
         };
-        let lines = events.add_takeovers(NOON, &[completed.clone(), takeover()]);
+        let lines = events.add_takeovers(NOON, &[completed.clone(), takeover()], None);
         assert_eq!(
             lines,
             ["12:00:00 cryo: lab-b -> lab-a, uncontrolled for 2000 ms"]
         );
         assert!(
             events
-                .add_takeovers(NOON, &[completed, takeover()])
+                .add_takeovers(NOON, &[completed, takeover()], None)
                 .is_empty()
         );
     }

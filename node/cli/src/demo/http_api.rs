@@ -1,14 +1,19 @@
 //! The demo's HTTP API, which the web UI of its nodes calls. It listens on loopback only.
 //!
-//! `POST /kill-leader` responds once commands work again, with the duration of the outage. If the
-//! leader is not killed, it responds with 409 and the reason.
+//! | request | response |
+//! |---|---|
+//! | `POST /kill-leader` | the outage, once commands work again. The node restarts by itself |
+//! | `POST /nodes/NAME/power-off` | the same, but the node stays off |
+//! | `POST /nodes/NAME/power-on` | `null` |
+//!
+//! A refusal has the status 409 and the reason.
 //!
 //! Any web page can make the browser send a request to loopback, so only the origins of the demo's
 //! own nodes are accepted. A request without an `Origin` comes from a program and is accepted too.
 
 use super::outage::Outage;
 use crate::error::CliError;
-use axum::extract::State;
+use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
@@ -18,16 +23,24 @@ use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 
-/// The length of the request queue. It is short because the web UI has only one kill button, and
-/// further requests are rejected while a node is down.
+/// The length of the request queue. It is short, because further kills are refused while a node is
+/// down.
 const QUEUE_MAX: usize = 4;
 
-/// A request to kill the leader. It consists only of the channel that receives the result.
-pub(super) type KillRequest = oneshot::Sender<Result<Outage, String>>;
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Operation {
+    KillLeader,
+    PowerOff(String),
+    PowerOn(String),
+}
+
+/// Receives the outage that an operation has caused, or the reason for a refusal.
+pub(super) type Reply = oneshot::Sender<Result<Option<Outage>, String>>;
+type Request = (Operation, Reply);
 
 #[derive(Clone)]
 struct ApiState {
-    requests: mpsc::Sender<KillRequest>,
+    requests: mpsc::Sender<Request>,
     /// The origins of the nodes' web UI.
     origins: Arc<[String]>,
 }
@@ -36,7 +49,7 @@ struct ApiState {
 pub(super) async fn listen(
     address: &str,
     origins: Vec<String>,
-) -> Result<mpsc::Receiver<KillRequest>, CliError> {
+) -> Result<mpsc::Receiver<Request>, CliError> {
     let listener = TcpListener::bind(address).await;
     let listener = listener.map_err(|error| {
         CliError::failed(ErrorCode::PortUnavailable, format!("{address}: {error}"))
@@ -48,16 +61,28 @@ pub(super) async fn listen(
     Ok(received)
 }
 
-fn router(requests: mpsc::Sender<KillRequest>, origins: Vec<String>) -> Router {
+fn router(requests: mpsc::Sender<Request>, origins: Vec<String>) -> Router {
+    let kill_leader = async |state, headers| handle(state, headers, Operation::KillLeader).await;
+    let power_off =
+        async |state, Path(node), headers| handle(state, headers, Operation::PowerOff(node)).await;
+    let power_on =
+        async |state, Path(node), headers| handle(state, headers, Operation::PowerOn(node)).await;
+
     Router::new()
         .route("/kill-leader", post(kill_leader))
+        .route("/nodes/{node}/power-off", post(power_off))
+        .route("/nodes/{node}/power-on", post(power_on))
         .with_state(ApiState {
             requests,
             origins: origins.into(),
         })
 }
 
-async fn kill_leader(State(state): State<ApiState>, headers: HeaderMap) -> Response {
+async fn handle(
+    State(state): State<ApiState>,
+    headers: HeaderMap,
+    operation: Operation,
+) -> Response {
     let origin = headers.get(header::ORIGIN);
     if origin.is_some_and(|origin| {
         state
@@ -72,7 +97,7 @@ async fn kill_leader(State(state): State<ApiState>, headers: HeaderMap) -> Respo
             .into_response();
     }
 
-    let mut response = submit(&state.requests).await;
+    let mut response = submit(&state.requests, operation).await;
     if let Some(origin) = origin {
         response
             .headers_mut()
@@ -81,10 +106,10 @@ async fn kill_leader(State(state): State<ApiState>, headers: HeaderMap) -> Respo
     response
 }
 
-async fn submit(requests: &mpsc::Sender<KillRequest>) -> Response {
+async fn submit(requests: &mpsc::Sender<Request>, operation: Operation) -> Response {
     let (reply, outcome) = oneshot::channel();
     // The send and the receive fail only while the demo is shutting down.
-    let _ = requests.send(reply).await;
+    let _ = requests.send((operation, reply)).await;
     match outcome.await {
         Ok(Ok(outage)) => Json(outage).into_response(),
         Ok(Err(reason)) => (StatusCode::CONFLICT, reason).into_response(),
@@ -96,7 +121,6 @@ async fn submit(requests: &mpsc::Sender<KillRequest>) -> Response {
 mod tests {
     use super::*;
     use axum::body::{Body, to_bytes};
-    use axum::http::Request;
     use tower::ServiceExt as _;
 
     const ORIGIN: &str = "http://127.0.0.1:7680";
@@ -107,16 +131,19 @@ mod tests {
         origin: Option<&str>,
         outcome: Result<Outage, String>,
     ) -> (u16, Option<String>, String, usize) {
-        let (sender, mut requests) = mpsc::channel::<KillRequest>(QUEUE_MAX);
+        let (sender, mut requests) = mpsc::channel::<Request>(QUEUE_MAX);
         let demo = tokio::spawn(async move {
             let mut count = 0;
-            while let Some(reply) = requests.recv().await {
+            while let Some((operation, reply)) = requests.recv().await {
+                assert_eq!(operation, Operation::KillLeader);
                 count += 1;
-                reply.send(outcome.clone()).expect("the handler is waiting");
+                reply
+                    .send(outcome.clone().map(Some))
+                    .expect("the handler is waiting");
             }
             count
         });
-        let mut request = Request::post("/kill-leader");
+        let mut request = axum::http::Request::post("/kill-leader");
         if let Some(origin) = origin {
             request = request.header(header::ORIGIN, origin);
         }
@@ -149,8 +176,9 @@ mod tests {
             tag: "a/b/c".into(),
             committed_ms: 812,
             written_ms: 2_400,
+            summary: "Done.".into(),
         };
-        let text = r#"{"node":"lab-b","tag":"a/b/c","committedMs":812,"writtenMs":2400}"#;
+        let text = r#"{"node":"lab-b","tag":"a/b/c","committedMs":812,"writtenMs":2400,"summary":"Done."}"#;
         assert_eq!(
             post_kill_leader(Some(ORIGIN), Ok(outage.clone())).await,
             (200, Some(ORIGIN.into()), text.into(), 1)

@@ -14,6 +14,7 @@ mod bootstrap;
 mod children;
 mod dir;
 mod event_log;
+mod failover;
 mod history;
 mod http_api;
 mod nemesis;
@@ -25,6 +26,7 @@ mod seed;
 pub(crate) mod sim;
 pub(crate) mod sim_control;
 mod status;
+mod terminal;
 
 use super::error::CliError;
 use super::output::note;

@@ -158,7 +158,7 @@ impl Nemesis {
 }
 
 /// Checks whether all nodes are up and a quorum remains without any one of them.
-fn can_lose_one(up: &[bool]) -> bool {
+pub(super) fn can_lose_one(up: &[bool]) -> bool {
     let majority = up.len() / 2 + 1;
     up.iter().all(|is_up| *is_up) && up.len() > majority
 }

@@ -1,9 +1,10 @@
-//! Measures how long a client cannot set anything after the leader is killed.
+//! Measures how long a client cannot set anything after a node is killed.
 //!
 //! The test command changes nothing, because it sets a tag to its current value at its current
-//! revision. If the leader controlled devices, the command uses a tag of one of them, because these
+//! revision. If the node controlled devices, the command uses a tag of one of them, because these
 //! tags stay without an owner the longest.
 
+use super::failover::Failover;
 use crate::client::identity::new_id;
 use crate::client::{Client, Retry};
 use crate::commands::tags::set;
@@ -11,6 +12,7 @@ use crate::error::CliError;
 use crate::output::value;
 use labkeeper_host::clock;
 use labkeeper_model::WaitLevel;
+use labkeeper_model::site::SiteSpec;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::tag_service_client::TagServiceClient;
 use labkeeper_proto::v1::value::Kind;
@@ -27,7 +29,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Outage {
-    /// The leader that was killed.
+    /// The node that was killed.
     pub(super) node: String,
     /// The tag that was set.
     pub(super) tag: String,
@@ -35,6 +37,8 @@ pub(super) struct Outage {
     pub(super) committed_ms: u64,
     /// The time from the kill until the command was written to the device.
     pub(super) written_ms: u64,
+    /// The result for a visitor: who took over, and whether a command was lost.
+    pub(super) summary: String,
 }
 
 impl fmt::Display for Outage {
@@ -45,6 +49,7 @@ impl fmt::Display for Outage {
             tag,
             committed_ms,
             written_ms,
+            ..
         } = self;
         write!(
             f,
@@ -59,13 +64,18 @@ impl fmt::Display for Outage {
 #[derive(Debug)]
 pub(super) struct OutageProbe {
     client: Client,
-    leader: String,
+    node: String,
+    failover: Failover,
     request: v1::SetSetpointRequest,
 }
 
 impl OutageProbe {
-    /// Chooses the command to send after `leader` is killed.
-    pub(super) async fn prepare(endpoints: Vec<String>, leader: &str) -> Result<Self, CliError> {
+    /// Chooses the command to send after `node` is killed.
+    pub(super) async fn prepare(
+        endpoints: Vec<String>,
+        node: &str,
+        site: &SiteSpec,
+    ) -> Result<Self, CliError> {
         let client = Client::with_endpoints(endpoints, PROBE_TIMEOUT)?;
         let get_all_tags = async |channel, _| {
             TagServiceClient::new(channel)
@@ -74,13 +84,14 @@ impl OutageProbe {
                 .map(Response::into_inner)
         };
         let readings = client.call(Retry::Idempotent, get_all_tags).await?.tags;
-        let request = no_op_setpoint(&readings, leader).ok_or_else(|| {
+        let request = no_op_setpoint(&readings, node).ok_or_else(|| {
             CliError::internal("this site has no tag that can safely be set to its current value")
         })?;
 
         Ok(Self {
+            failover: Failover::prepare(&client, node, site).await?,
             client,
-            leader: leader.to_owned(),
+            node: node.to_owned(),
             request,
         })
     }
@@ -104,8 +115,12 @@ impl OutageProbe {
 
         let committed_ms = wait_for(WaitLevel::Committed).await?;
         let written_ms = wait_for(WaitLevel::Written).await?;
+        let summary = self
+            .failover
+            .summary(&self.client, killed_at, PROBE_TIMEOUT);
         Ok(Outage {
-            node: self.leader,
+            summary: summary.await?,
+            node: self.node,
             tag: self.request.tag,
             committed_ms,
             written_ms,
@@ -113,14 +128,14 @@ impl OutageProbe {
     }
 }
 
-/// Builds a setpoint request that changes nothing, preferably for a tag that `leader` owns. The tag
+/// Builds a setpoint request that changes nothing, preferably for a tag that `node` owns. The tag
 /// must be a number with limits, because a tag without limits may be a valve. It must have neither
 /// a write hold nor a ramp.
-fn no_op_setpoint(readings: &[v1::TagReading], leader: &str) -> Option<v1::SetSetpointRequest> {
+fn no_op_setpoint(readings: &[v1::TagReading], node: &str) -> Option<v1::SetSetpointRequest> {
     let candidates = readings
         .iter()
         .filter_map(|reading| Some((reading, settable_value(reading)?)));
-    let (reading, value) = candidates.min_by_key(|(reading, _)| reading.owner != leader)?;
+    let (reading, value) = candidates.min_by_key(|(reading, _)| reading.owner != node)?;
 
     Some(v1::SetSetpointRequest {
         id: new_id(),
@@ -133,7 +148,7 @@ fn no_op_setpoint(readings: &[v1::TagReading], leader: &str) -> Option<v1::SetSe
                 .map_or(0, |setpoint| setpoint.revision),
         ),
         actor: "demo".to_owned(),
-        reason: "does a command work without the leader?".to_owned(),
+        reason: format!("does a command work without {node}?"),
         ..Default::default()
     })
 }

@@ -30,6 +30,7 @@ const BASE_MAX: u16 = u16::MAX - DEVICES_OFFSET - 1_000;
 /// The template of the site file. Its device addresses and home nodes are replaced.
 const SITE: &str = concat!(
     include_str!("../../../../deploy/demo/site.toml"),
+    include_str!("../../../../deploy/demo/cooling.toml"),
     include_str!("../../../../deploy/demo/computed.toml")
 );
 

@@ -1,5 +1,5 @@
-//! Stores the contents of a new demo: its screens, a preset, notes, and the simulated history. A
-//! resumed demo keeps the user's changes.
+//! Stores the contents of a new demo: its screens, a preset, notes, the simulated history, and a
+//! running ramp. A resumed demo keeps the user's changes.
 
 use super::history;
 use crate::client::identity::new_id;
@@ -8,12 +8,15 @@ use crate::error::CliError;
 use crate::output::note;
 use futures::stream;
 use labkeeper_host::clock;
+use labkeeper_model::Value;
 use labkeeper_proto::v1;
+use labkeeper_proto::v1::command_service_client::CommandServiceClient;
 use labkeeper_proto::v1::document_service_client::DocumentServiceClient;
 use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
 use labkeeper_proto::v1::logbook_service_client::LogbookServiceClient;
 use prost::Message as _;
 use std::path::Path;
+use std::time::Duration;
 use tonic::Status;
 
 /// The kind, name and text of each document.
@@ -59,6 +62,9 @@ const NOTES: &[(i64, &[&str], &str)] = &[
 /// extends that far, so that it leaves no gap.
 const FIRST_READING_MS: i64 = 1_000;
 
+/// How long a command waits for the first owner of its device. It allows for a busy host.
+const FIRST_OWNER_WAIT: Duration = Duration::from_secs(30);
+
 /// Stores everything. The demo also works without these contents, so a failure is only a warning.
 pub(super) async fn store(client: &Client, history_file: &Path) {
     if let Err(error) = import_history(client, history_file).await {
@@ -73,11 +79,37 @@ pub(super) async fn store(client: &Client, history_file: &Path) {
         }
     }
 
+    if let Err(error) = start_ramp(client).await {
+        note(format!("warning: the ramp was not started: {error}"));
+    }
+
     for &(age_minutes, about, text) in NOTES {
         if let Err(error) = add_note(client, age_minutes, about, text).await {
             note(format!("warning: a note was not added: {error}"));
         }
     }
+}
+
+/// Starts the ramp that the start screen shows during a failover. It takes 50 minutes.
+async fn start_ramp(client: &Client) -> Result<(), CliError> {
+    let request = v1::SetSetpointRequest {
+        id: new_id(),
+        tag: "furnace/furnace-1/zone2_setpoint".to_owned(),
+        value: Some((&Value::F64(550.0)).into()),
+        ramp_per_s: Some(0.1),
+        deadline_unix_ms: clock::now().saturating_add(FIRST_OWNER_WAIT).as_millis(),
+        wait: v1::WaitLevel::Committed.into(),
+        actor: "demo".to_owned(),
+        ..Default::default()
+    };
+
+    // `labkeeper set` would warn of the wear of a device, which a simulated one does not have.
+    let call = async |channel, _| {
+        let mut service = CommandServiceClient::new(channel);
+        service.set_setpoint(request.clone()).await
+    };
+    client.call(Retry::Idempotent, call).await?;
+    Ok(())
 }
 
 async fn add_note(

@@ -1,22 +1,22 @@
-//! The demo's live dashboard: the leader, the segment owners, the sample rates and recent commands.
-//! It also accepts typed commands.
+//! Runs the demo's dashboard, and executes the commands from its terminal and from the web UI.
 //!
 //! On a terminal, the dashboard is redrawn in place above the input line. Otherwise, one status
 //! line is printed every two seconds. The loop ends only on an error; the caller decides when to
 //! stop.
 
 use super::Lab;
-use super::children::Process;
 use super::event_log::EventLog;
-use super::http_api::{self, KillRequest};
-use super::nemesis::{Nemesis, NemesisAction};
+use super::http_api::{self, Operation, Reply};
+use super::nemesis::{Nemesis, NemesisAction, can_lose_one};
 use super::outage::{Outage, OutageProbe};
+use super::terminal::{self, HELP, NodeLine};
 use crate::client::Client;
 use crate::commands::cluster::status;
 use crate::commands::tags::list_commands;
 use crate::error::CliError;
-use crate::output::{Output, columns, note, row};
+use crate::output::{Output, note};
 use crate::output::{screen, value};
+use labkeeper_config::SiteFile;
 use labkeeper_host::clock;
 use labkeeper_proto::v1;
 use std::io::IsTerminal as _;
@@ -32,14 +32,12 @@ const PRINT_INTERVAL: Duration = Duration::from_secs(2);
 /// How long the nodes may take to respond before the dashboard shows an error. It covers two
 /// elections.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The number of recent commands on the dashboard.
+/// The number of recent commands that the status line counts.
 const COMMANDS_SHOWN: u32 = 5;
 /// The length of the queue of typed lines. A user types one at a time.
 const INPUT_QUEUE_MAX: usize = 4;
-/// The length of the queue of finished outage measurements. Only one leader is killed at a time.
+/// The length of the queue of finished outage measurements. Only one node is killed at a time.
 const OUTAGE_QUEUE_MAX: usize = 1;
-/// The commands that the user can type.
-const HELP: &str = "kill leader, kill lab-b, freeze lab-b, start lab-b, or n to toggle the nemesis";
 
 /// The result of one poll of the cluster.
 #[derive(Debug, Default)]
@@ -64,8 +62,7 @@ async fn run_dashboard(lab: &mut Lab, with_nemesis: bool) -> Result<(), CliError
     let client = Client::with_endpoints(endpoints, RESPONSE_TIMEOUT)?;
 
     let mut typed = typed_lines(is_interactive);
-    let mut kill_requests =
-        http_api::listen(&lab.plan.api_address(), lab.plan.web_origins()).await?;
+    let mut requests = http_api::listen(&lab.plan.api_address(), lab.plan.web_origins()).await?;
     let (outage_sender, mut outages) = mpsc::channel(OUTAGE_QUEUE_MAX);
     let mut dashboard = Dashboard::new(is_interactive, output, rand::random(), outage_sender);
     if with_nemesis {
@@ -86,8 +83,8 @@ async fn run_dashboard(lab: &mut Lab, with_nemesis: bool) -> Result<(), CliError
         tokio::select! {
             _ = ticks.tick() => {}
             Some(line) = typed.recv() => dashboard.handle_input(lab, &line).await?,
-            Some(request) = kill_requests.recv() => dashboard.kill_leader(lab, Some(request)).await?,
-            Some(outage) = outages.recv() => dashboard.report(&outage)?,
+            Some((operation, reply)) = requests.recv() => dashboard.operate(lab, operation, reply).await?,
+            Some(outage) = outages.recv() => dashboard.report_outage(outage)?,
         }
 
         let polled = poll_cluster(&client).await;
@@ -150,8 +147,10 @@ struct Dashboard {
     output: Output,
     nemesis: Nemesis,
     events: EventLog,
-    /// The channel for the text of each finished outage measurement.
-    outage_sender: mpsc::Sender<String>,
+    /// The channel for each finished outage measurement.
+    outage_sender: mpsc::Sender<Result<Outage, String>>,
+    /// The node whose outage was measured last, until it runs again.
+    measured_node: Option<String>,
 }
 
 impl Dashboard {
@@ -159,7 +158,7 @@ impl Dashboard {
         is_interactive: bool,
         output: Output,
         seed: u64,
-        outage_sender: mpsc::Sender<String>,
+        outage_sender: mpsc::Sender<Result<Outage, String>>,
     ) -> Self {
         Self {
             is_interactive,
@@ -167,6 +166,7 @@ impl Dashboard {
             nemesis: Nemesis::new(seed),
             events: EventLog::default(),
             outage_sender,
+            measured_node: None,
         }
     }
 
@@ -180,15 +180,51 @@ impl Dashboard {
         }
     }
 
+    fn report_outage(&mut self, outcome: Result<Outage, String>) -> Result<(), CliError> {
+        let outage = match outcome {
+            Ok(outage) => outage,
+            Err(reason) => return self.report(&reason),
+        };
+
+        // A script gets both of the test command's times, and a person only the one in the summary.
+        if self.is_interactive {
+            self.report(&format!("a test command was written to {}", outage.tag))?;
+        } else {
+            self.report(&outage.to_string())?;
+        }
+        self.report(&outage.summary)
+    }
+
+    /// Executes a request of the web UI.
+    async fn operate(
+        &mut self,
+        lab: &mut Lab,
+        operation: Operation,
+        reply: Reply,
+    ) -> Result<(), CliError> {
+        match operation {
+            Operation::KillLeader => self.kill_and_measure(lab, None, Some(reply)).await,
+            Operation::PowerOff(name) => self.kill_and_measure(lab, Some(&name), Some(reply)).await,
+            Operation::PowerOn(name) => {
+                let node = index_of(lab, &name);
+                if let Ok(node) = node {
+                    self.perform(lab, NemesisAction::Recover(node)).await?;
+                }
+                respond(Some(reply), node.map(|_| None));
+                Ok(())
+            }
+        }
+    }
+
     /// Executes a typed command and reports the result.
     async fn handle_input(&mut self, lab: &mut Lab, line: &str) -> Result<(), CliError> {
         let mut words = line.split_whitespace();
         let verb = words.next().unwrap_or_default();
         let name = words.next().unwrap_or_default();
-        let node = lab.nodes.iter().position(|process| process.name == name);
+        let node = index_of(lab, name).ok();
 
         match (verb, node) {
-            ("kill", None) if name == "leader" => self.kill_leader(lab, None).await,
+            ("kill", None) if name == "leader" => self.kill_and_measure(lab, None, None).await,
             ("kill", Some(node)) => self.perform(lab, NemesisAction::Kill(node)).await,
             ("freeze", Some(node)) => self.perform(lab, NemesisAction::Freeze(node)).await,
             ("start", Some(node)) => self.perform(lab, NemesisAction::Recover(node)).await,
@@ -198,22 +234,26 @@ impl Dashboard {
         }
     }
 
-    /// Kills the leader and starts measuring the outage. The nemesis revives the node later.
-    async fn kill_leader(
+    /// Kills a node and starts measuring the outage. Without a name, it kills the leader, which the
+    /// nemesis restarts later.
+    async fn kill_and_measure(
         &mut self,
         lab: &mut Lab,
-        request: Option<KillRequest>,
+        name: Option<&str>,
+        reply: Option<Reply>,
     ) -> Result<(), CliError> {
-        let (node, probe) = match self.prepare_leader_kill(lab).await {
+        let (node, probe) = match self.prepare_kill(lab, name).await {
             Ok(target) => target,
             Err(reason) => {
-                self.report(&format!("the leader was not killed: {reason}"))?;
-                respond(request, Err(reason));
+                let name = name.unwrap_or("the leader");
+                self.report(&format!("{name} was not killed: {reason}"))?;
+                respond(reply, Err(reason));
                 return Ok(());
             }
         };
 
         let killed_at = Instant::now();
+        self.measured_node = Some(lab.nodes[node].name.clone());
         self.perform(lab, NemesisAction::Kill(node)).await?;
 
         let outage_sender = self.outage_sender.clone();
@@ -223,41 +263,48 @@ impl Dashboard {
                 .await
                 .map_err(|error| format!("the test command failed: {error}"));
             // The receiver is dropped only when the demo shuts down.
-            let _ = outage_sender
-                .send(
-                    outage
-                        .as_ref()
-                        .map_or_else(String::clone, ToString::to_string),
-                )
-                .await;
-            respond(request, outage);
+            let _ = outage_sender.send(outage.clone()).await;
+            respond(reply, outage.map(Some));
         });
         Ok(())
     }
 
-    /// Returns the leader's index and the command that measures the outage, or the reason why the
-    /// leader cannot be killed.
-    async fn prepare_leader_kill(&mut self, lab: &mut Lab) -> Result<(usize, OutageProbe), String> {
+    /// Returns the node's index and the command that measures the outage, or the reason why the node
+    /// cannot be killed.
+    async fn prepare_kill(
+        &mut self,
+        lab: &mut Lab,
+        name: Option<&str>,
+    ) -> Result<(usize, OutageProbe), String> {
         let endpoints: Vec<String> = lab.plan.nodes().into_iter().map(|node| node.grpc).collect();
         let client = Client::with_endpoints(endpoints.clone(), RESPONSE_TIMEOUT)
             .map_err(|error| error.to_string())?;
         let cluster = status::fetch(&client)
             .await
             .map_err(|failure| failure.error.message)?;
-        let leader = lab
-            .nodes
-            .iter()
-            .position(|process| process.name == cluster.leader)
-            .ok_or("there is no leader")?;
+        let node = match name {
+            Some(name) => index_of(lab, name)?,
+            None => index_of(lab, &cluster.leader).map_err(|_| "there is no leader")?,
+        };
 
-        let probe = OutageProbe::prepare(endpoints, &cluster.leader)
+        // The file only names the places, so a user's unfinished edit must not stop the kill.
+        let file = SiteFile::load(&lab.dir.file("site.toml"));
+        let site = file.map(|file| file.site).unwrap_or_default();
+        let probe = OutageProbe::prepare(endpoints, &lab.nodes[node].name, &site)
             .await
             .map_err(|error| error.to_string())?;
+
         let up = nodes_up(lab, &cluster);
-        self.nemesis
-            .kill(Instant::now(), leader, &up)
-            .ok_or("the quorum would be at risk; this needs at least three nodes, all up")?;
-        Ok((leader, probe))
+        let is_allowed = if name.is_some() {
+            can_lose_one(&up)
+        } else {
+            self.nemesis.kill(Instant::now(), node, &up).is_some()
+        };
+        if !is_allowed {
+            let reason = "the quorum would be at risk; this needs at least three nodes, all up";
+            return Err(reason.to_owned());
+        }
+        Ok((node, probe))
     }
 
     async fn toggle_nemesis(&mut self, lab: &mut Lab) -> Result<(), CliError> {
@@ -279,7 +326,15 @@ impl Dashboard {
             return Ok(());
         };
 
-        for line in self.events.add_takeovers(clock::now(), &cluster.takeovers) {
+        // A second time for a measured takeover would only confuse the reader.
+        let measured = self
+            .measured_node
+            .as_deref()
+            .filter(|_| self.is_interactive);
+        for line in self
+            .events
+            .add_takeovers(clock::now(), &cluster.takeovers, measured)
+        {
             if !self.is_interactive {
                 self.output.line(line)?;
             }
@@ -311,6 +366,7 @@ impl Dashboard {
             }
             NemesisAction::Recover(_) => {
                 process.start()?;
+                self.measured_node.take_if(|measured| *measured == name);
                 "is running again"
             }
         };
@@ -319,37 +375,22 @@ impl Dashboard {
 
     /// Renders the dashboard as lines.
     fn render(&self, lab: &mut Lab, polled: &PollResult) -> Vec<String> {
-        let mut lines = vec![];
-        match &polled.cluster {
-            None => lines.push(format!("no node responds: {}", polled.error)),
-            Some(cluster) => lines.extend(status::text(cluster).lines().map(str::to_owned)),
-        }
+        let planned = lab.plan.nodes().into_iter();
+        let nodes = planned.zip(&mut lab.nodes).map(|(node, process)| NodeLine {
+            name: node.name,
+            url: format!("http://{}", node.http),
+            is_running: process.is_running(),
+            is_frozen: process.is_running() && !process.is_up(),
+        });
 
-        let mut processes = vec![row(["PROCESS", "STATE", "WEB"])];
-        let web_urls: Vec<String> = lab
-            .plan
-            .nodes()
-            .into_iter()
-            .map(|node| format!("http://{}", node.http))
-            .collect();
-        processes.push(vec!["sim".to_owned(), lab.sim.state(), String::new()]);
-        let nodes = lab.nodes.iter_mut().zip(web_urls);
-        processes.extend(nodes.map(|(process, web_url): (&mut Process, String)| {
-            vec![process.name.clone(), process.state(), web_url]
-        }));
-
-        lines.push(String::new());
-        lines.extend(columns(&processes));
-        if polled.commands.len() > 1 {
-            lines.push(String::new());
-            lines.extend(columns(&polled.commands));
-        }
-
-        lines.push(String::new());
-        lines.extend(self.events.lines().cloned());
-        lines.push(format!("type: {HELP}; Ctrl-C to exit"));
-        lines
+        let nodes: Vec<NodeLine> = nodes.collect();
+        terminal::lines(&nodes, polled.cluster.as_ref(), self.events.lines())
     }
+}
+
+fn index_of(lab: &Lab, name: &str) -> Result<usize, String> {
+    let index = lab.nodes.iter().position(|process| process.name == name);
+    index.ok_or_else(|| format!("the demo has no node {name:?}"))
 }
 
 /// Returns for each node whether it is running and responding.
@@ -366,10 +407,10 @@ fn nodes_up(lab: &mut Lab, cluster: &v1::GetClusterStatusResponse) -> Vec<bool> 
         .collect()
 }
 
-/// Sends the result to the HTTP client that requested the kill, if it is still waiting.
-fn respond(request: Option<KillRequest>, outcome: Result<Outage, String>) {
-    if let Some(request) = request {
-        let _ = request.send(outcome);
+/// Sends the result to the HTTP client that made the request, if it is still waiting.
+fn respond(reply: Option<Reply>, outcome: Result<Option<Outage>, String>) {
+    if let Some(reply) = reply {
+        let _ = reply.send(outcome);
     }
 }
 
