@@ -6,6 +6,7 @@ import { loadFonts } from './fonts';
 import { AppState } from './state/page.svelte';
 import './style.css';
 import App from './view/App.svelte';
+import { guardDoubleClicks } from './view/parts/double-click';
 import { guardFilledDialogs } from './view/parts/filled-dialogs';
 
 // The icon's URL is relative. Resolve it before the address bar shows a screen, which is one level
@@ -31,6 +32,7 @@ async function start() {
   for (const event of ['pointerdown', 'keydown', 'wheel'])
     window.addEventListener(event, page.access.touch, { capture: true, passive: true });
   guardFilledDialogs(document);
+  guardDoubleClicks(document);
   page.start();
 
   const target = document.getElementById('app');

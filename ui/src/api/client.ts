@@ -95,15 +95,17 @@ export const RECENT_MAX = 50;
  */
 const OUTAGE_MS_MAX = 65_000;
 
-/** The demo's measurements, counted from the leader's death. */
+/** The demo's measurements, counted from the node's death. */
 export interface Outage {
-  /** The leader that was killed. */
+  /** The node that was killed. */
   node: string;
   /** The tag that was set. */
   tag: string;
   committedMs: number;
   /** Time until the device had the value. */
   writtenMs: number;
+  /** Who took over and how fast, and whether a command was lost. */
+  summary: string;
 }
 
 /** The request schema of each alarm operation, keyed by its route name. */
@@ -165,15 +167,18 @@ export class Client {
   raiseLevel = (actor: string) => this.changeMembers('raise-level', { actor });
 
   /** Asks the demo at this URL to kill the leader. Resolves once a command has succeeded again. */
-  killLeader = (demoUrl: string) => {
-    const call: Call = {
-      method: 'POST',
-      path: 'kill-leader',
-      waitMs: OUTAGE_MS_MAX,
-      noRetry: true,
-    };
-    return callAny(this.caller, { ...call, at: demoUrl, token: '' }) as Promise<Outage>;
-  };
+  killLeader = (demoUrl: string) => this.callDemo(demoUrl, 'kill-leader') as Promise<Outage>;
+
+  /** As `killLeader`, but for any node of the demo, which then stays off. */
+  powerOff = (demoUrl: string, node: string) =>
+    this.callDemo(demoUrl, `nodes/${node}/power-off`) as Promise<Outage>;
+
+  powerOn = (demoUrl: string, node: string) => this.callDemo(demoUrl, `nodes/${node}/power-on`);
+
+  private callDemo(demoUrl: string, path: string) {
+    const call: Call = { method: 'POST', path, waitMs: OUTAGE_MS_MAX, noRetry: true };
+    return callAny(this.caller, { ...call, at: demoUrl, token: '' });
+  }
 
   /** Returns a node's supervision tree. */
   getTree = (node: string) =>

@@ -25,3 +25,14 @@ export function switchText(state: 'on' | 'off', labels: Labels, isCurrent: boole
   const name = labels[state === 'on' ? 1 : 0] ?? state;
   return isCurrent ? capitalised(name) : (VERBS.get(name.toLowerCase()) ?? `Set to ${name}`);
 }
+
+/** Returns the text of the button that confirms a switch, such as "Close gate valve". */
+export function confirmText(state: 'on' | 'off', labels: Labels, title: string): string {
+  const name = labels[state === 'on' ? 1 : 0] ?? state;
+  // A title such as "RF output" keeps its capitals.
+  const object = /^\p{Lu}\p{Ll}/u.test(title)
+    ? title.charAt(0).toLowerCase() + title.slice(1)
+    : title;
+  const verb = VERBS.get(name.toLowerCase());
+  return verb ? `${verb} ${object}` : `Set ${object} to ${name}`;
+}

@@ -10,6 +10,7 @@ import type { AlarmStatus } from '../gen/labkeeper/v1/alarm_pb.js';
 import type { GetClusterStatusResponse } from '../gen/labkeeper/v1/cluster_pb.js';
 import type { Control } from '../gen/labkeeper/v1/control_pb.js';
 import type { Site, Tag } from '../gen/labkeeper/v1/site_pb.js';
+import { devicesOfAlarm } from './alarm-equipment';
 import { isBookkeeping, isProgram } from './bookkeeping';
 
 /** A device, with its name and its "segment/device" path, or the cluster. */
@@ -48,6 +49,9 @@ export function presetOfAlarm({ alarm }: AlarmStatus): string | undefined {
  * returns the alarm's own tag. A program's parameters and bookkeeping are no remedy.
  */
 export function tagToOperate(alarm: AlarmStatus, site: Site | undefined): string {
+  // Another output of the device is no remedy for a trip.
+  if (alarm.alarm.startsWith('interlock/')) return '';
+
   const target = alarmTargetOf(alarm, site);
   if (!target || target === 'cluster') return tagOfAlarm(alarm.alarm);
   if (isProgram(target.path, site))
@@ -101,17 +105,16 @@ export function describeOwners(
   return [...owners, ...(control && held.length === 0 ? ['Not locked.'] : held)].join(' ');
 }
 
-/** Returns the alarm's device, followed by the devices that its guidance names. */
-function devicesOf({ alarm, action }: AlarmStatus, site: Site | undefined): string[] {
-  // The words of a built-in remedy are not names of devices.
-  if (alarm.startsWith('system/')) {
-    const device = deviceOfSystemAlarm(alarm) ?? '';
-    return site?.devices[device] ? [device] : [];
-  }
+/** Returns the alarm's first device, followed by the devices that its guidance names. */
+function devicesOf(status: AlarmStatus, site: Site | undefined): string[] {
+  // The remedy of an alarm about a whole segment is on the page of the cluster.
+  const system = systemAlarmOf(status.alarm);
+  if (system?.subjectType === 'SEGMENT' || isOutageAlarm(status)) return [];
 
-  const [, ownDevice = ''] = alarm.split('/');
-  const words = action.split(/[^\w.-]+/).map((word) => word.replace(/\.+$/, ''));
-  return [...new Set([ownDevice, ...words])].filter(
+  // The words of a built-in remedy are not names of devices.
+  const guidance = status.alarm.startsWith('system/') ? '' : status.action;
+  const words = guidance.split(/[^\w.-]+/).map((word) => word.replace(/\.+$/, ''));
+  return [...new Set([...devicesOfAlarm(status).slice(0, 1), ...words])].filter(
     (word) => site && Object.hasOwn(site.devices, word),
   );
 }

@@ -35,7 +35,7 @@ describe('a list of alarms', () => {
 });
 
 describe('alarm sorting', () => {
-  it('orders by priority, then unacknowledged first, then active first, then oldest first', () => {
+  it('puts active alarms first, then orders by priority, unacknowledged first, and oldest first', () => {
     const row = (name: string, priority: string, more: object) =>
       create(AlarmStatusSchema, { alarm: name, priority, state: 'unacknowledged', ...more });
     const rows = [
@@ -51,9 +51,9 @@ describe('alarm sorting', () => {
       'worst',
       'early',
       'late',
-      'cleared',
       'acknowledged',
       'low priority',
+      'cleared',
     ]);
   });
 });

@@ -1,8 +1,9 @@
 // Summarizes a list of alarms: counts by priority, the number of unacknowledged alarms, and the
 // worst alarm of each tag. This module does no I/O.
 
-import { priorityOf, type Priority, PRIORITIES, tagOfAlarm } from '../format/alarm';
+import { priorityOf, type Priority, PRIORITIES } from '../format/alarm';
 import type { AlarmStatus } from '../gen/labkeeper/v1/alarm_pb.js';
+import { tagsOfAlarm } from './alarm-equipment';
 
 export interface AlarmSummary {
   /** Annunciated alarms by priority. */
@@ -35,12 +36,12 @@ export function quietTitleOf(alarms: readonly AlarmStatus[]): string {
 }
 
 /**
- * Returns the annunciated alarms sorted by priority, then unacknowledged first, then active first,
- * then oldest first.
+ * Returns the annunciated alarms with the active ones first, then by priority, then unacknowledged
+ * first, then oldest first.
  */
 export function worstFirst(alarms: readonly AlarmStatus[]): readonly AlarmStatus[] {
   const rank = ({ priority, acknowledged, active, raisedUnixNs = 0n }: AlarmStatus) =>
-    [priorityOf(priority) ?? PRIORITIES.length + 1, acknowledged, !active, raisedUnixNs].map(
+    [!active, priorityOf(priority) ?? PRIORITIES.length + 1, acknowledged, raisedUnixNs].map(
       Number,
     );
   const ranked = alarms.filter(isAnnunciated).map((alarm) => ({ alarm, rank: rank(alarm) }));
@@ -71,9 +72,6 @@ export function summaryOf(alarms: readonly AlarmStatus[]): AlarmSummary {
 
 /** Returns the most urgent annunciated alarm of each tag. The site sorts the list by urgency. */
 export function worstByTag(alarms: readonly AlarmStatus[]): ReadonlyMap<string, AlarmStatus> {
-  return new Map(
-    [...alarms]
-      .reverse()
-      .flatMap((alarm) => (isAnnunciated(alarm) ? [[tagOfAlarm(alarm.alarm), alarm]] : [])),
-  );
+  const mildestFirst = alarms.filter(isAnnunciated).reverse();
+  return new Map(mildestFirst.flatMap((alarm) => tagsOfAlarm(alarm).map((tag) => [tag, alarm])));
 }

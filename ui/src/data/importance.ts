@@ -86,6 +86,16 @@ export function leadingGroups(site: Site, count: number): string[][] {
   return groups;
 }
 
+/** Returns a device's most important number, followed by those that can share its axis. */
+export function leadingGroupOf(site: Site, device: string): string[] {
+  const numbers = rankedTags(site).filter(
+    (tag) => tag.device === device && isPlottable(tag.config),
+  );
+  const leader = numbers.find(({ config }) => isMeasurement(config)) ?? numbers[0];
+  const related = numbers.filter((tag) => tag === leader || (leader && areRelated(tag, leader)));
+  return related.slice(0, RELATED_MAX).map(({ path }) => path);
+}
+
 function areRelated(a: RankedTag, b: RankedTag): boolean {
   const [first, second] = [a.config.display, b.config.display];
   const haveSameScale =

@@ -1,4 +1,4 @@
-import { expect, it } from 'vitest';
+import { afterEach, expect, it } from 'vitest';
 import { csvDialects, isTitleOf, toDialect } from './csv-dialect';
 import { zone } from './zone.svelte';
 
@@ -19,6 +19,8 @@ it('keeps the cells for a spreadsheet with a decimal point', () => {
     `${MARK}a,b\r\n1.5,"x,y"\r\n2,\r\n`,
   );
 });
+
+afterEach(() => Object.assign(zone, { choice: 'site', site: '' }));
 
 it('gives times the displayed zone, and changes no text', () => {
   Object.assign(zone, { choice: 'site', site: 'Europe/Berlin' });

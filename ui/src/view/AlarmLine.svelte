@@ -2,7 +2,7 @@
   The first unacknowledged alarm, shown below every page that does not list the live alarms itself.
 -->
 <script lang="ts">
-  import { isAnnunciated } from '../data/alarms';
+  import { worstFirst } from '../data/alarms';
   import { alarmTargetOf, isOutageAlarm, presetOfAlarm } from '../data/alarm-target';
   import { describeLiveAlarm, priorityOf, tagOfAlarm } from '../format/alarm';
   import { formatUnit } from '../format/number';
@@ -18,7 +18,7 @@
   /** `isReplay`: the page above shows a past time. */
   let { page, isReplay }: { page: AppState; isReplay: boolean } = $props();
 
-  const alarm = $derived(page.alarms.all.find((each) => isAnnunciated(each) && !each.acknowledged));
+  const alarm = $derived(worstFirst(page.alarms.all).find(({ acknowledged }) => !acknowledged));
   const description = $derived(alarm && describeLiveAlarm(alarm, page.config.site));
   const priority = $derived(alarm && priorityOf(alarm.priority));
   const target = $derived(alarm && alarmTargetOf(alarm, page.config.site));

@@ -16,7 +16,7 @@
   {#each section.pages as { name, title, digit } (name)}
     <Link
       {page}
-      to={{ page: name, ...(name === 'versions' && { subject: '' }) }}
+      to={{ page: name }}
       aria-current={name === current.name ? 'page' : undefined}
       aria-keyshortcuts={digit?.toString()}
       title={digit === undefined ? undefined : `Shortcut: ${digit}`}>{title}</Link

@@ -895,7 +895,7 @@ describe('the demo', () => {
 
   it('has a button that kills the leader, and reports the outage', async () => {
     const browser = await openCluster(DEMO_URL);
-    const outage = { node: 'n1', tag: 'a/b/c', committedMs: 912, writtenMs: 2_400 };
+    const outage = { summary: 'n2 took over the furnace in 1.9 s. No command was lost.' };
     browser.respond = (url) => (url === `${DEMO_URL}/kill-leader` ? [200, outage] : undefined);
     button()?.click();
     browser.sockets.get(N1)?.onclose?.();
@@ -903,9 +903,7 @@ describe('the demo', () => {
     browser.emit(N2, welcome('n2', true, 4n));
     browser.emit(N2, snapshot(4n));
     await browser.advance(16);
-    expect(statusText()).toBe(
-      'n1 was killed. Live again on n2 after 0.8 s. A command was committed after 0.9 s, and written to a/b/c after 2.4 s.',
-    );
+    expect(statusText()).toBe(outage.summary);
   });
 
   it('shows why the kill was refused', async () => {

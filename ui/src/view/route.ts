@@ -79,6 +79,8 @@ export function routeOf(address: string): Route {
       sort: part('sort'),
     },
     ...{ window: part('window'), at: part('at'), past: part('past'), kiosk: part('kiosk') },
+    // Version 0.5 had a page of its own for this tab, and users have bookmarks of it.
+    ...(page === 'versions' && { page: 'configure', tab: 'versions' }),
     ...((part('from') || part('to')) && { from: part('from'), to: part('to') }),
   };
 }

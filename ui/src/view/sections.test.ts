@@ -7,8 +7,8 @@ const titlesOf = (...names: string[]) =>
   );
 
 it('puts the pages about what happened under one entry, which opens the logbook', () => {
-  expect(titlesOf('audit', 'commands', 'versions', 'logbook', 'cluster', 'people')).toEqual([
-    'Logbook: logbook commands audit versions',
+  expect(titlesOf('audit', 'commands', 'logbook', 'cluster', 'people')).toEqual([
+    'Logbook: logbook commands audit',
     'System: cluster people',
   ]);
 });

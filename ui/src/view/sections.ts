@@ -24,7 +24,7 @@ const LAYOUT: readonly Layout[] = [
   { title: 'Alarms', icon: 'alarm', pages: ['alarms'] },
   { title: 'Runs', icon: 'play', pages: ['runs'] },
   { title: 'Presets', icon: 'preset', pages: ['presets'] },
-  { title: 'Logbook', icon: 'logbook', pages: ['logbook', 'commands', 'audit', 'versions'] },
+  { title: 'Logbook', icon: 'logbook', pages: ['logbook', 'commands', 'audit'] },
   { title: 'Configure', icon: 'edit', pages: ['configure'], startsGroup: true },
   { title: 'System', icon: 'cluster', pages: ['cluster', 'supervision', 'people'] },
 ];

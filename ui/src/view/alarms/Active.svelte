@@ -22,6 +22,7 @@
     newAlarms,
     TEN_MINUTES,
   } from './performance';
+  import { matchesSearch } from './search';
   import { timeOf } from '../../data/journal';
 
   interface Props {
@@ -44,6 +45,7 @@
   let inView = $state.raw<ReadonlySet<string>>(new Set());
   let hasMoved = $state(false);
   let bulkComment = $state('');
+  let search = $state('');
 
   const annunciated = $derived(page.alarms.all.filter(isAnnunciated));
   const choice = $derived(parseMatrixFilter(page.address.route.filter));
@@ -51,19 +53,26 @@
   const nowMs = $derived(Math.floor(page.site.ms / 5_000) * 5_000);
   const recent = $derived(journal.filter((entry) => timeOf(entry) > nowMs - TEN_MINUTES));
   const flood = $derived(floodOf(journal, nowMs));
-  // prettier-ignore
-  const groups = $derived(groupsOf(annunciated.filter((alarm) => isWithin(alarm, choice)), flood !== undefined, expandedGroups, chosen));
+  const matching = $derived(
+    annunciated.filter(
+      (alarm) => isWithin(alarm, choice) && matchesSearch(alarm, search, page.config.site),
+    ),
+  );
+  const activeFirst = $derived([...matching].sort((a, b) => Number(b.active) - Number(a.active)));
+  const groups = $derived(groupsOf(activeFirst, flood !== undefined, expandedGroups, chosen));
   const shown = $derived(groups.flatMap((group) => group.shown));
+
+  const canAcknowledge = (alarm: AlarmStatus) =>
+    !alarm.acknowledged && !page.access.denial('AcknowledgeAlarm', responsePathsOf(alarm));
+  /** A condition that has ended needs no response, so these include the hidden ones. */
+  const cleared = $derived(matching.filter((alarm) => !alarm.active && canAcknowledge(alarm)));
 
   /**
    * The alarms for bulk acknowledgement: the ticked ones as they were when ticked, or else the
    * fully visible ones. Hidden alarms are never included.
    */
   const bulk = $derived.by(() => {
-    const unacknowledged = shown.filter(
-      (alarm) =>
-        !alarm.acknowledged && !page.access.denial('AcknowledgeAlarm', responsePathsOf(alarm)),
-    );
+    const unacknowledged = shown.filter(canAcknowledge);
     const tickedAlarms = unacknowledged.flatMap(({ alarm }) => ticked.get(alarm) ?? []);
     return tickedAlarms.length > 0
       ? { scopeLabel: 'ticked', alarms: tickedAlarms }
@@ -84,6 +93,11 @@
       alarms.map((alarm) => page.alarms.acknowledge(alarm, page.operator.actor, bulkComment)),
     );
     if (results.every(Boolean)) bulkComment = '';
+  }
+
+  function showAll() {
+    search = '';
+    page.address.go({ filter: '' });
   }
 
   function choose(subject: string) {
@@ -133,18 +147,32 @@
       </section>{/if}
   </div>
   <section class="card list" aria-label="Active alarms">
-    {#if !isReadOnly && bulk.alarms.length > 1}
+    {#if annunciated.length > 0 || search}
       <div class="several">
         <input
-          aria-label="Action taken for all"
-          placeholder="Action taken"
+          type="search"
+          aria-label="Search the alarms"
+          placeholder="Search"
           autocomplete="off"
-          maxlength="500"
-          bind:value={bulkComment}
+          bind:value={search}
         />
-        <button onclick={() => void acknowledge(bulk.alarms)}
-          >Acknowledge the {bulk.alarms.length} {bulk.scopeLabel}</button
-        >
+        {#if !isReadOnly && (bulk.alarms.length > 1 || cleared.length > 1 || bulkComment)}
+          <input
+            aria-label="Action taken for all"
+            placeholder="Action taken"
+            autocomplete="off"
+            maxlength="500"
+            bind:value={bulkComment}
+          />
+          <button disabled={cleared.length === 0} onclick={() => void acknowledge(cleared)}
+            >Acknowledge all cleared</button
+          >
+        {/if}
+        {#if !isReadOnly && bulk.alarms.length > 1}
+          <button onclick={() => void acknowledge(bulk.alarms)}
+            >Acknowledge the {bulk.alarms.length} {bulk.scopeLabel}</button
+          >
+        {/if}
       </div>
     {/if}
     {#if shown.length === 0 && groups.every(({ count }) => count === 0)}
@@ -152,8 +180,7 @@
         icon="alarm"
         title={annunciated.length === 0 ? quietTitleOf(page.alarms.all) : 'No alarm matches.'}
       >
-        {#if annunciated.length > 0}<button onclick={() => page.address.go({ filter: '' })}
-            >Show all {annunciated.length}</button
+        {#if annunciated.length > 0}<button onclick={showAll}>Show all {annunciated.length}</button
           >{/if}
       </Empty>
     {:else}
@@ -197,6 +224,9 @@
     flex: 1 1 90px;
     min-width: 0;
     max-width: 260px;
+  }
+  .several [type='search'] {
+    margin-right: auto;
   }
   .moved .list :global(button) {
     pointer-events: none;

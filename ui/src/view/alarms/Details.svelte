@@ -9,6 +9,8 @@
     presetOfAlarm,
     responsePathsOf,
   } from '../../data/alarm-target';
+  import { trippedInterlockOf } from '../../data/alarm-equipment';
+  import { describeLostNode, lostNodeOf } from '../../data/lost-node';
   import { numberOf } from '../../data/store';
   import { exceededLimit } from '../../format/limit';
   import { formatClock } from '../../format/time';
@@ -20,6 +22,7 @@
   import GuardedButton from '../parts/GuardedButton.svelte';
   import Link from '../parts/Link.svelte';
   import ReplayLink from '../parts/ReplayLink.svelte';
+  import Trip from '../parts/Trip.svelte';
   import LastMinutes from './LastMinutes.svelte';
   import ShelveForm from './ShelveForm.svelte';
   import { controllingNode, formatWhen, msOf, timeLeft } from './describe';
@@ -48,6 +51,8 @@
   const needsComment = $derived(page.config.needsComment(alarm.alarm));
   const target = $derived(alarmTargetOf(alarm, page.config.site));
   const owner = $derived(controllingNode(alarm.alarm, page.site.cluster));
+  const interlock = $derived(alarm.active ? trippedInterlockOf(alarm) : '');
+  const lostNode = $derived(lostNodeOf(alarm));
   const timeLeftText = $derived(timeLeft(alarm, page.site.ms));
 
   export async function acknowledge(): Promise<void> {
@@ -74,7 +79,13 @@
       <dd>{timeLeftText}</dd>{/if}
     {#if alarm.consequence}<dt>Consequence</dt>
       <dd>{withQuotes(alarm.consequence)}</dd>{/if}
-    {#if alarm.text}<dt>{alarm.active ? 'Message' : 'Earlier message'}</dt>
+    {#if interlock}<dt>Trip</dt>
+      <dd>
+        <Trip {page} {interlock}>{#snippet otherwise()}{withQuotes(alarm.text)}{/snippet}</Trip>
+      </dd>
+    {:else if lostNode && page.site.cluster && page.site.isFresh}<dt>Message</dt>
+      <dd>{describeLostNode(lostNode, page.site.cluster)}</dd>
+    {:else if alarm.text}<dt>{alarm.active ? 'Message' : 'Earlier message'}</dt>
       <dd>{withQuotes(alarm.text)}</dd>{/if}
     {#if alarm.badQuality}<dt>Bad input</dt>
       <dd>{alarm.badQuality}: the alarm keeps its state</dd>{/if}

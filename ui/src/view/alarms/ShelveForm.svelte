@@ -88,6 +88,8 @@
     placeholder="Reason (required)"
     bind:this={reasonInput}
     bind:value={reason}
+    onkeydown={({ key, isComposing }) =>
+      key === 'Enter' && !isComposing && hasReason && isValid && !isBusy && void shelve()}
   />
   {#if maxMs > 0}
     <GuardedButton

@@ -43,6 +43,7 @@
   });
   const stages = $derived(
     stagesOf(command)
+      .filter(() => page.operator.hasInternals)
       .map(({ name, afterMs }) => `${name} after ${formatSpan(afterMs)}`)
       .join(', '),
   );

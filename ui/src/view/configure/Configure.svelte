@@ -21,8 +21,7 @@
   import TagForm from './TagForm.svelte';
   import Versions from './Versions.svelte';
 
-  /** `onlyTab` shows that tab without the others. */
-  let { page, onlyTab }: { page: AppState; onlyTab?: string } = $props();
+  let { page }: { page: AppState } = $props();
 
   const TABS = [
     { name: '', text: 'Alarms' },
@@ -59,8 +58,7 @@
     }, page.timer),
   );
 
-  const { subject } = $derived(page.address.route);
-  const tab = $derived(onlyTab ?? page.address.route.tab);
+  const { subject, tab } = $derived(page.address.route);
   const Form = $derived(Object.hasOwn(FORMS, tab) ? FORMS[tab as keyof typeof FORMS] : undefined);
   const isList = $derived(!Form && tab !== 'versions');
   const isSwitchedOff = $derived(page.config.site?.noBrowserEditing);
@@ -77,17 +75,15 @@
   });
 </script>
 
-{#if !onlyTab}
-  <div class="toolbar">
-    <Tabs
-      label="Part of the configuration"
-      options={TABS}
-      chosen={TAB_OF_FORM[tab] ?? tab}
-      onchoose={(tab) => page.address.go({ tab, subject: '', filter: '' })}
-    />
-    {#if denial && !Form}<span class="quiet">{denial}</span>{/if}
-  </div>
-{:else if denial}<p class="quiet">{denial}</p>{/if}
+<div class="toolbar">
+  <Tabs
+    label="Part of the configuration"
+    options={TABS}
+    chosen={TAB_OF_FORM[tab] ?? tab}
+    onchoose={(tab) => page.address.go({ tab, subject: '', filter: '' })}
+  />
+  {#if denial && !Form}<span class="quiet">{denial}</span>{/if}
+</div>
 <QueryResult query={page.config.query} subject="The site configuration">
   {#snippet children()}
     {#if tab === 'devices'}<DeviceList {page} />

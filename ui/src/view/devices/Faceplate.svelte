@@ -1,9 +1,11 @@
-<!-- One device's faceplate: readings, recent history, alarms, controls and connection details. -->
+<!-- One device's faceplate: a plot and its alarms, above its controls and readings. -->
 <script lang="ts">
   import { isWritable } from '../../command/entry';
   import { isRampActive } from '../../command/ramp';
+  import { devicesOfAlarm, trippedInterlockOf } from '../../data/alarm-equipment';
   import { isAnnunciated } from '../../data/alarms';
   import { isBookkeeping } from '../../data/bookkeeping';
+  import { leadingGroupOf, rankedTags } from '../../data/importance';
   import { Access } from '../../gen/labkeeper/v1/site_pb.js';
   import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
   import type { AppState } from '../../state/page.svelte';
@@ -24,6 +26,7 @@
   import DeviceAlarm from './DeviceAlarm.svelte';
   import TagControl from './TagControl.svelte';
   import Interlocks from './Interlocks.svelte';
+  import { measurementOf } from './pairs';
   import ProgramRun from './ProgramRun.svelte';
   import Readings from './Readings.svelte';
 
@@ -44,6 +47,15 @@
   const name = $derived(device.split('/').at(-1) ?? '');
   $effect(() => page.tags.subscribe([`${device.includes('/') ? device : `*/${device}`}/*`]));
 
+  const { site } = $derived(page.config);
+  const ranks = $derived(
+    new Map(
+      (site ? rankedTags(site) : [])
+        .filter((tag) => tag.device === name)
+        .map((tag, i) => [tag.path, i]),
+    ),
+  );
+  const rankOf = ({ tag }: TagReading) => ranks.get(tag) ?? ranks.size;
   const readings = $derived(
     (page.tags.snapshots >= 0 ? page.tags.store.readings : [])
       .filter(({ tag }) => tag.split('/')[1] === name)
@@ -69,32 +81,33 @@
     tag !== page.address.route.subject;
   /** The tags under Readings. An action that cannot be read has only its control. */
   const listed = $derived(
-    readings.filter(
-      (each) =>
-        !isInForm(each) && !isHidden(each) && !(isAction(each) && each.access === Access.WRITE),
-    ),
+    readings
+      .filter(
+        (each) =>
+          !isInForm(each) && !isHidden(each) && !(isAction(each) && each.access === Access.WRITE),
+      )
+      .sort((a, b) => rankOf(a) - rankOf(b)),
   );
 
   const { subject } = $derived(page.address.route);
-  /**
-   * The tag whose history is shown: the selected one, else the first with an alarm, with a normal
-   * range, or with a numeric value.
-   */
+  const leading = $derived(site ? leadingGroupOf(site, name) : []);
+  /** The tag whose history is shown. An alarm does not change it, because that could move a control. */
   const shown = $derived(
     listed.find(({ tag }) => tag === subject) ??
-      listed.find(({ tag }) => page.alarms.byTag.has(tag)) ??
-      listed.find(({ tag }) => page.config.scaleOf(tag)?.normal) ??
-      listed.find(({ type }) => type !== 'bool') ??
+      listed.find(({ tag }) => tag === leading[0]) ??
+      listed.find(({ type }) => type !== 'bool' && !type.startsWith('string')) ??
       listed[0],
   );
 
   const shownTag = $derived(shown?.tag ?? '');
 
   const writable = $derived(
-    readings.filter(
-      (each) =>
-        isWritable(each) && !page.config.isCheckpoint(each.tag) && (!isInForm(each) || each.hold),
-    ),
+    readings
+      .filter(
+        (each) =>
+          isWritable(each) && !page.config.isCheckpoint(each.tag) && (!isInForm(each) || each.hold),
+      )
+      .sort((a, b) => Number(!measurementPathOf(a.tag)) - Number(!measurementPathOf(b.tag))),
   );
   const parameters = $derived(
     readings.filter((each) => isInForm(each) && !isBuiltInTag(each.tag) && !each.hold),
@@ -102,6 +115,10 @@
   const isParameterChosen = $derived(parameters.some(({ tag }) => tag === subject));
   const isChangingOrHeld = ({ tag, ramp, hold }: TagReading) =>
     page.commands.flows.has(tag) || isRampActive(ramp) || hold !== undefined;
+  function measurementPathOf(tag: string): string | undefined {
+    const measurement = config && measurementOf(tag.slice(path.length + 1), config);
+    return measurement && `${path}/${measurement}`;
+  }
   const controlTags = $derived(
     writable.length <= CONTROLS_MAX
       ? writable
@@ -110,7 +127,7 @@
         ),
   );
   const alarms = $derived(
-    page.alarms.all.filter((alarm) => isAnnunciated(alarm) && alarm.alarm.startsWith(`${path}/`)),
+    page.alarms.all.filter((alarm) => isAnnunciated(alarm) && devicesOfAlarm(alarm).includes(name)),
   );
 
   let controls = $state<Record<string, TagControl>>({});
@@ -133,11 +150,6 @@
     <EditLink {page} form="device" subject={name} class="button ghost">Configure</EditLink>
     <Link {page} to={{ page: 'logbook', subject: path }} class="button ghost">Logbook</Link>
     <Link {page} to={{ page: 'audit', filter: `/${name}` }} class="button ghost">Audit log</Link>
-    <Link
-      {page}
-      to={{ page: 'supervision', filter: `/${path.split('/')[0]}/` }}
-      class="button ghost">Supervision</Link
-    >
     {#if readings.length > 0}<AddNote {page} about={[path]} />{/if}
   </span>
 </div>
@@ -147,49 +159,54 @@
   <p class="quiet">{page.tags.loaded ? 'The site has no such device.' : 'Not received yet.'}</p>
 {:else}
   <PinnedNotes {page} device={path} />
+  {#if hasForm}{#key path}<DeviceProgram {page} device={path} />{/key}{/if}
+  {#if isProcedure}{#key path}<ProgramRun {page} device={path} />{/key}{/if}
   <div class="face">
     <div>
-      {#if hasForm}{#key path}<DeviceProgram {page} device={path} />{/key}{/if}
-      {#if listed.length + alarms.length > 0}
-        <Panel title={listed.length > 0 ? 'Readings' : 'Alarms'}>
-          {#if listed.length > 0}
-            <Readings
-              {page}
-              readings={listed}
-              chosen={subject}
-              onopen={() => void controls[subject]?.start()}
-              {onclose}
-              bind:this={table}
-            />
-          {/if}
-          {#each alarms as alarm (alarm.alarm)}<DeviceAlarm {page} {alarm} />{/each}
-        </Panel>
-      {/if}
-      {#if isProcedure}
-        {#key path}<ProgramRun {page} device={path} />{/key}
-      {/if}
       {#if shown}
-        {@const title = describeTag(shown.tag, page.config.site).displayName}
-        <div class="past">
-          <Panel
-            title={shown.isArray ? title : 'History'}
-            subtitle={shown.description.toLowerCase() === title.toLowerCase()
-              ? ''
-              : shown.description}
-          >
-            {#snippet side()}<AddToScreen {page} tag={shownTag} />{/snippet}
-            {#if shown.isArray}<ArrayPlot {page} tag={shownTag} />{:else}<Trend
-                {page}
-                tag={shownTag}
-              />{/if}
-            <TagAlarms {page} tag={shownTag} />
-          </Panel>
-        </div>
+        {@const title = describeTag(shown.tag, site).displayName}
+        <section class="card plot" aria-label={shown.isArray ? title : 'History'}>
+          {#if shown.isArray}<h2>{title}</h2>
+            <ArrayPlot {page} tag={shownTag} />
+          {:else}<Trend
+              {page}
+              tag={shownTag}
+              others={shownTag !== subject && shownTag === leading[0] ? leading.slice(1) : []}
+            />{/if}
+          <TagAlarms {page} tag={shownTag}><AddToScreen {page} tag={shownTag} /></TagAlarms>
+        </section>
       {/if}
+    </div>
+    <!-- svelte-ignore a11y_no_noninteractive_tabindex (the keyboard must be able to scroll it) -->
+    <div
+      class="state"
+      class:beside={shown}
+      tabindex="0"
+      role="group"
+      class:tripped={alarms.some((alarm) => alarm.active && trippedInterlockOf(alarm))}
+      aria-label="Alarms and interlocks"
+    >
+      <Panel title="Alarms">
+        {#each alarms as alarm (alarm.alarm)}<DeviceAlarm {page} {alarm} />
+        {:else}<p class="quiet">
+            {page.alarms.query.error || !page.alarms.query.data ? 'Unknown.' : 'None.'}
+          </p>{/each}
+      </Panel>
+      {#if page.replayMs === undefined}<Interlocks {page} device={path} />
+      {:else}<p class="card quiet">
+          The state of interlocks, ramps and control is not recorded. Operations on them are in the
+          audit log.
+        </p>{/if}
     </div>
     <div>
       {#each controlTags as { tag } (tag)}
-        <TagControl {page} {tag} onleave={() => table?.focus()} bind:this={controls[tag]} />
+        <TagControl
+          {page}
+          {tag}
+          measurement={measurementPathOf(tag)}
+          onleave={() => table?.focus()}
+          bind:this={controls[tag]}
+        />
       {/each}
       {#if controlTags.length < writable.length}
         <p class="quiet">{writable.length} tags can be written. Choose one under Readings.</p>
@@ -200,11 +217,20 @@
           {#each parameters as { tag } (tag)}<TagControl {page} {tag} onleave={() => {}} />{/each}
         </details>
       {/if}
-      {#if page.replayMs === undefined}<Interlocks {page} device={path} />
-      {:else}<p class="card quiet">
-          The state of interlocks, ramps and control is not recorded. Operations on them are in the
-          audit log.
-        </p>{/if}
+    </div>
+    <div>
+      {#if listed.length > 0}
+        <Panel title="Readings">
+          <Readings
+            {page}
+            readings={listed}
+            chosen={subject}
+            onopen={() => void controls[subject]?.start()}
+            {onclose}
+            bind:this={table}
+          />
+        </Panel>
+      {/if}
       <Connection {page} device={path} {readings} {config} />
     </div>
   </div>
@@ -227,13 +253,32 @@
   .face {
     display: grid;
     grid-template-columns: minmax(0, 1.62fr) minmax(0, 1fr);
-    align-items: start;
     gap: 10px;
   }
   .face > div {
     display: flex;
     flex-direction: column;
     gap: 10px;
+  }
+  .plot {
+    display: flex;
+    flex-direction: column;
+    gap: 6px;
+  }
+  /* A trip and its Reset come before its alarms. */
+  .tripped > :global(:last-child) {
+    order: -1;
+  }
+  /* The plot sets the height, so that a new alarm moves no control. */
+  @media (min-width: 700px) {
+    .beside {
+      height: 0;
+      min-height: 100%;
+      overflow-y: auto;
+    }
+    .beside > :global(*) {
+      flex: none;
+    }
   }
   summary {
     font-weight: 600;
@@ -242,16 +287,12 @@
   details > :global(section) {
     margin-top: 8px;
   }
-  @media (max-width: 999px) {
+  @media (max-width: 699px) {
     .face {
       grid-template-columns: minmax(0, 1fr);
     }
-    /* Controls come before the history. */
-    .face > div {
-      display: contents;
-    }
-    .past {
-      order: 1;
+    .state {
+      order: -1;
     }
   }
   @media (max-width: 499px) {

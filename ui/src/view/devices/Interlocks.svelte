@@ -1,11 +1,11 @@
 <!-- The interlocks on a device's tags, and their states. -->
 <script lang="ts">
+  import { titleOf } from '../../format/alarm';
   import { formatClock, formatZonedClock } from '../../format/time';
   import { Query } from '../../state/query.svelte';
   import type { AppState } from '../../state/page.svelte';
-  import OperationButton from '../parts/OperationButton.svelte';
   import Panel from '../parts/Panel.svelte';
-  import { canOperate } from '../parts/phone';
+  import Trip from '../parts/Trip.svelte';
 
   let { page, device }: { page: AppState; device: string } = $props();
 
@@ -23,15 +23,13 @@
   });
 
   const deviceInterlocks = $derived(
-    (query.data?.interlocks ?? []).filter(({ tags }) =>
-      tags.some((tag) => tag.startsWith(`${device}/`)),
-    ),
+    (query.data?.interlocks ?? [])
+      .filter(({ tags }) => tags.some((tag) => tag.startsWith(`${device}/`)))
+      .sort((a, b) => Number(a.state === 'healthy') - Number(b.state === 'healthy')),
   );
   const STATE_LABELS: Record<string, string> = {
     healthy: 'Met',
     pending: 'About to trip',
-    tripped: 'Tripped',
-    latched: 'Needs a reset',
     unknown: 'Unknown',
   };
 </script>
@@ -39,31 +37,22 @@
 {#if deviceInterlocks.length > 0}
   <Panel title="Interlocks" subtitle={query.error ? `as of ${formatClock(query.fetchedMs)}` : ''}>
     {#each deviceInterlocks as { name, description, state, why, require, tags, defeat } (name)}
-      <div class="interlock" class:blocks={state !== 'healthy'} data-testid="interlock">
-        <p>
-          <b>{STATE_LABELS[state] ?? state}:</b>
-          {description || name}
-          <span class="quiet">for {tags.map((tag) => tag.split('/')[2]).join(', ')}</span>
-        </p>
-        <p class="quiet">{state === 'healthy' ? require : why}</p>
+      <div class="interlock" data-testid="interlock">
+        {#if state === 'tripped' || state === 'latched'}
+          <Trip {page} interlock={name} />
+        {:else}
+          <p>
+            <b>{STATE_LABELS[state] ?? state}:</b>
+            {description || name}
+            <span class="quiet"
+              >for {tags.map((tag) => titleOf(tag, page.config.site)).join(', ')}</span
+            >
+          </p>
+        {/if}
+        <p class="quiet">{state === 'healthy' || state === 'latched' ? require : why}</p>
         {#if defeat}<p>
             Defeated until {formatZonedClock(Number(defeat.untilUnixMs))}, by {defeat.by}: {defeat.reason}
           </p>{/if}
-        {#if state === 'latched' && canOperate(page)}
-          <OperationButton
-            {page}
-            call="ResetInterlock"
-            on={tags}
-            name="reset {name}"
-            send={(id) =>
-              page.client.operations.resetInterlock({
-                id,
-                interlock: name,
-                actor: page.operator.actor,
-              })}
-            ondone={query.start}>Reset</OperationButton
-          >
-        {/if}
       </div>
     {/each}
   </Panel>
@@ -72,9 +61,5 @@
 <style>
   .interlock {
     overflow-wrap: anywhere;
-  }
-  .blocks {
-    padding-left: 8px;
-    border-left: 4px solid var(--p2);
   }
 </style>

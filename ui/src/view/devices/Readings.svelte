@@ -1,4 +1,4 @@
-<!-- A device's readings, each on its scale. The selected one's history is shown below. -->
+<!-- A device's readings, each on its scale. The selected one's history is plotted above. -->
 <script lang="ts">
   import type { Column } from '../../data/columns';
   import { formatUnit } from '../../format/number';

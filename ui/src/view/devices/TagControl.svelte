@@ -1,4 +1,4 @@
-<!-- One writable tag of a device: its value, its setpoint and its controls. -->
+<!-- One writable tag of a device: its measurement, its setpoint and its controls. -->
 <script lang="ts">
   import { formatPresentSetpoint, describeOrigin } from '../../command/entry';
   import { remarkOnSetpoint } from '../../command/progress';
@@ -7,14 +7,17 @@
   import { describeTag } from '../../format/alarm';
   import type { AppState } from '../../state/page.svelte';
   import { LiveTag } from '../parts/live.svelte';
+  import Reading from '../screens/cards/Reading.svelte';
   import Operate from '../setpoint/Operate.svelte';
 
   interface Props {
     page: AppState;
     tag: string;
+    /** The tag that shows the effect of this one. */
+    measurement?: string | undefined;
     onleave: () => void;
   }
-  let { page, tag, onleave }: Props = $props();
+  let { page, tag, measurement = '', onleave }: Props = $props();
 
   let operate = $state<Operate>();
   // svelte-ignore state_referenced_locally (`page` never changes)
@@ -23,6 +26,9 @@
   const action = $derived(page.config.tagOf(tag)?.action);
   // svelte-ignore state_referenced_locally (`page` never changes)
   const probe = new LiveTag(page, () => tag.replace(/[^/]+$/, action?.probe || '-'));
+
+  // svelte-ignore state_referenced_locally (`page` never changes)
+  const measured = new LiveTag(page, () => measurement);
 
   /** Starts a draft if the tag accepts one. */
   export async function start(): Promise<void> {
@@ -34,6 +40,12 @@
 <Operate {page} {tag} label={name} {onleave} compact bind:this={operate}>
   {#snippet above()}
     <div class="head">
+      {#if measured.shown}
+        <span class="measured" data-testid="measured">
+          {describeTag(measurement, page.config.site).displayName}
+          <Reading live={measured} />
+        </span>
+      {/if}
       <h3>{name}</h3>
       {#if action}
         {#if probe.shown}<span data-testid="count"
@@ -53,7 +65,7 @@
             {remarkOnSetpoint(reading.setpoint)}
             {describeOrigin(reading.setpoint, page.site.ms)}
           </span>
-        {:else}<span class="quiet set">never set</span>{/if}
+        {/if}
       {/if}
     </div>
   {/snippet}
@@ -70,6 +82,13 @@
   h3 {
     margin: 0;
     font-size: 13px;
+  }
+  .measured {
+    flex: 0 1 45%;
+    display: flex;
+    flex-wrap: wrap;
+    align-items: baseline;
+    column-gap: 8px;
   }
   .set {
     flex-basis: 100%;

@@ -1,5 +1,6 @@
 // Derives each device's health and worst alarm from its tags. This module does no I/O.
 
+import { devicesOfAlarm } from '../../data/alarm-equipment';
 import { isAnnunciated } from '../../data/alarms';
 import type { Scale } from '../../data/bands';
 import { formatBound } from '../../format/number';
@@ -50,10 +51,9 @@ export function devicesOf(
   quarantined: ReadonlyMap<string, string>,
   configured: Site['devices'] = {},
 ): Device[] {
+  const mildestFirst = alarms.filter(isAnnunciated).reverse();
   const worst = new Map(
-    [...alarms]
-      .reverse()
-      .flatMap((alarm) => (isAnnunciated(alarm) ? [[deviceOf(alarm.alarm), alarm] as const] : [])),
+    mildestFirst.flatMap((alarm) => devicesOfAlarm(alarm).map((name) => [name, alarm] as const)),
   );
   const byPath = new Map<string, { owner: string; tags: Health[]; otherTags: Health[] }>();
   readings.forEach((reading, id) => {
@@ -79,7 +79,7 @@ export function devicesOf(
         tags.length > 0 ? tags : otherTags,
         quarantined.get(path.split('/')[1] ?? ''),
       ),
-      alarm: worst.get(path),
+      alarm: worst.get(path.split('/')[1] ?? ''),
     }));
 }
 

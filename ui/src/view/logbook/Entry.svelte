@@ -1,11 +1,12 @@
 <!--
   One logbook entry: a note with its earlier versions, the reason of a command or a restore, a
-  comment on an alarm, or a changed limit or parameter.
+  comment on an alarm, a trip, or a changed limit or parameter.
 -->
 <script lang="ts">
   import { ANYWHERE } from '../../access/permissions';
   import { describeOperation, isRunSwitch, readableTarget } from '../../data/audit-text';
   import { formatDate, formatMoment } from '../../format/time';
+  import { describeForced } from '../../format/trip';
   import type { LogbookEntry } from '../../gen/labkeeper/v1/logbook_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import Icon from '../parts/Icon.svelte';
@@ -48,19 +49,25 @@
     entry.content?.trend && routeOf(`${page.base}/trends?${entry.content.trend}`),
   );
 
-  const { text: detail, reason } = $derived(
+  const { text: operation, reason } = $derived(
     describeOperation(
       { ...entry, actor: entry.author, target: about[0] ?? '', reason: entry.content?.text ?? '' },
       page.config.site,
     ),
   );
+  const detail = $derived(
+    entry.interlock ? describeForced(about[0] ?? '', entry.interlock, page.config.site) : operation,
+  );
   const isRun = $derived(!isNote && isRunSwitch(about[0] ?? '', page.config.site));
   /** What happened matters more than why, and these entries may have no reason. */
-  const leadsWithDetail = $derived(!rows && (entry.kind === 'change' || isRun));
+  const leadsWithDetail = $derived(
+    !rows && (entry.kind === 'change' || isRun || !!entry.interlock),
+  );
 
   const { icon, caption } = $derived.by((): { icon: IconName; caption: string } => {
     if (entry.pinned) return { icon: 'pin', caption: `Pinned note ${entry.number}` };
     if (isNote) return { icon: 'note', caption: `Note ${entry.number}` };
+    if (entry.interlock) return { icon: 'warning', caption: 'Trip' };
     if (entry.kind === 'alarm') return { icon: 'alarm', caption: 'Alarm comment' };
     if (rows) return { icon: 'preset', caption: 'Restore' };
     if (isRun) return { icon: 'play', caption: 'Run' };
@@ -76,7 +83,7 @@
 
   function routeTo(path: string) {
     if (isRun || entry.action === 'parameter') return { page: 'runs' };
-    if (entry.kind === 'alarm' || path.split('/').length > 3)
+    if ((entry.kind === 'alarm' && !entry.interlock) || path.split('/').length > 3)
       return { page: 'alarms', subject: path };
     if (!page.config.tagOf(path))
       return (

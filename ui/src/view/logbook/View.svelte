@@ -17,6 +17,7 @@
   import Check from '../parts/Check.svelte';
   import Empty from '../parts/Empty.svelte';
   import Icon from '../parts/Icon.svelte';
+  import Menu from '../parts/Menu.svelte';
   import QueryResult from '../parts/QueryResult.svelte';
   import CsvFormat from '../parts/CsvFormat.svelte';
   import { save, saveCsv } from '../parts/save';
@@ -66,6 +67,7 @@
     to: page.replayMs === undefined ? period.to : Math.min(page.replayMs, period.to ?? Infinity),
     written_after: isSinceVisit ? lastVisitMs : undefined,
   });
+  const hasMenuFilter = $derived(firstDay !== '' || lastDay !== '' || isSinceVisit);
   const canExport = $derived(!isExporting && !period.error);
   const isFiltered = $derived(
     route.tab !== '' || search !== '' || about.length > 0 || firstDay !== '' || lastDay !== '',
@@ -82,9 +84,14 @@
     if (shownMs && page.replayMs === undefined)
       page.notes.recordVisit(shownMs, (ms) => (lastVisitMs = ms));
   });
-  // Commands, comments and changes arrive as audit entries.
+  // Commands, comments, trips and changes arrive as audit entries.
   $effect(() => {
-    if (page.log.batch?.entries.some((entry) => entry.reason || changeOf(entry, page.config.site)))
+    if (
+      page.log.batch?.entries.some(
+        (entry) =>
+          entry.reason || entry.action === 'interlock' || changeOf(entry, page.config.site),
+      )
+    )
       return page.timer.after(TYPING_MS, page.notes.refresh);
     return undefined;
   });
@@ -139,42 +146,44 @@
       chosen={route.tab}
       onchoose={(tab) => page.address.go({ tab })}
     />
-    <span class="days">
-      <label
-        >From <input
-          type="date"
-          value={firstDay}
-          onchange={(event) => page.address.go({ from: event.currentTarget.value })}
-        /></label
-      >
-      <label
-        >To <input
-          type="date"
-          value={lastDay}
-          onchange={(event) => page.address.go({ to: event.currentTarget.value })}
-        /></label
-      >
-    </span>
-    <Check
-      text="Since my last visit"
-      checked={isSinceVisit}
-      onchange={(isOn) => page.address.go({ window: isOn ? 'new' : '' })}
-    />
     {#if about.length > 0}
       <button class="about" title="Show all" onclick={() => page.address.go({ subject: '' })}>
         About {about.join(', ')}<Icon name="close" />
       </button>
     {/if}
-    <span class="push">
-      <span class="quiet" role="status">{isExporting ? 'Exporting …' : ''}</span>
-      <CsvFormat {page} />
-      <button class="ghost" disabled={!canExport} onclick={() => exportAll('csv')}
-        ><Icon name="download" />CSV</button
-      >
-      <button class="ghost" disabled={!canExport} onclick={() => exportAll('jsonl')}>
-        <Icon name="download" />JSON lines
-      </button>
-    </span>
+    <Menu label={hasMenuFilter ? 'Filtered by time' : 'Filter and export'}>
+      <span class="days">
+        <label
+          >From <input
+            type="date"
+            value={firstDay}
+            onchange={(event) => page.address.go({ from: event.currentTarget.value })}
+          /></label
+        >
+        <label
+          >To <input
+            type="date"
+            value={lastDay}
+            onchange={(event) => page.address.go({ to: event.currentTarget.value })}
+          /></label
+        >
+      </span>
+      <Check
+        text="Since my last visit"
+        checked={isSinceVisit}
+        onchange={(isOn) => page.address.go({ window: isOn ? 'new' : '' })}
+      />
+      <span class="export">
+        <span class="quiet" role="status">{isExporting ? 'Exporting …' : ''}</span>
+        <CsvFormat {page} />
+        <button class="ghost" disabled={!canExport} onclick={() => exportAll('csv')}
+          ><Icon name="download" />CSV</button
+        >
+        <button class="ghost" disabled={!canExport} onclick={() => exportAll('jsonl')}>
+          <Icon name="download" />JSON lines
+        </button>
+      </span>
+    </Menu>
   </div>
   {#if exportError}<p class="error-text" role="alert">The export failed: {exportError}</p>{/if}
   {#if period.error}<p class="error-text" role="alert">{period.error}</p>{:else}
@@ -233,13 +242,17 @@
     flex: 1 1 160px;
   }
   .days,
-  .push,
+  .export,
   label {
     display: flex;
     align-items: center;
     gap: 6px;
     min-width: 0;
     color: var(--ink2);
+  }
+  .days,
+  .export {
+    flex-wrap: wrap;
   }
   h2 {
     margin-top: 6px;

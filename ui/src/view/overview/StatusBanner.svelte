@@ -2,6 +2,7 @@
 <script lang="ts">
   import { untrack } from 'svelte';
   import { outageApi } from '../../api/outage';
+  import { trippedInterlockOf } from '../../data/alarm-equipment';
   import { isOutageAlarm } from '../../data/alarm-target';
   import { describeAlarm } from '../../format/alarm';
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
@@ -10,8 +11,10 @@
   import Acknowledge from '../parts/Acknowledge.svelte';
   import { showsAlarm } from '../parts/alarms-in-view';
   import Link from '../parts/Link.svelte';
+  import { LiveTrip } from '../parts/live-trip.svelte';
   import { canOperate } from '../parts/phone';
   import PriorityMark from '../parts/PriorityMark.svelte';
+  import ResetInterlock from '../parts/ResetInterlock.svelte';
   import PausedWork from './PausedWork.svelte';
   import { statusOf } from './status';
 
@@ -57,6 +60,10 @@
       nowMs: page.site.ms,
     });
   });
+  // svelte-ignore state_referenced_locally (`page` never changes)
+  const trip = new LiveTrip(page, () =>
+    status.alarm?.active ? trippedInterlockOf(status.alarm) : '',
+  );
   const unacknowledged = $derived(
     page.isOperable && status.alarm?.acknowledged === false ? status.alarm : undefined,
   );
@@ -122,8 +129,8 @@
   {/if}
   <div class="text" bind:clientHeight={shownHeight}>
     <div bind:clientHeight={textHeight}>
-      <h2>{withNoBreakSpaces(status.title)}</h2>
-      <p class="todo">{status.advice}</p>
+      <h2>{withNoBreakSpaces(trip.text?.title ?? status.title)}</h2>
+      <p class="todo">{trip.text?.detail ?? status.advice}</p>
       <p class="quiet">{status.context}</p>
     </div>
     {#if isExpanded || textHeight > shownHeight}
@@ -156,10 +163,10 @@
           <p class="quiet small commented">This comment is for {displayName}, {source}.</p>
         {/if}
       {/if}
-      {#if hasPausedWork}
-        <button class="primary paused" onclick={() => (showsPausedWork = true)}
-          >Paused work …</button
-        >
+      {#if trip.status?.state === 'latched' && canOperate(page)}
+        <ResetInterlock {page} status={trip.status} />
+      {:else if hasPausedWork}
+        <button class="primary" onclick={() => (showsPausedWork = true)}>Paused work …</button>
       {:else if target === 'cluster'}
         <Link {page} to={{ page: 'cluster' }} class="button primary">Go to Cluster</Link>
       {:else if target}
@@ -177,16 +184,16 @@
     flex: none;
     display: grid;
     grid-template-columns: 28px minmax(0, 1fr) auto;
-    align-items: start;
+    align-items: center;
     align-content: safe center;
     gap: 0 12px;
-    min-height: 92px;
-    padding: 10px 14px;
+    min-height: 56px;
+    padding: 5px 14px;
   }
   .steady {
     /* A scrolled page must not follow the text, which moves inside the banner. */
     overflow-anchor: none;
-    height: 92px;
+    height: 56px;
     grid-template-rows: minmax(0, auto) max-content;
   }
   .steady .text {
@@ -198,6 +205,8 @@
     position: absolute;
     right: 0;
     bottom: 0;
+    min-height: 24px;
+    padding-block: 0;
     outline-offset: -2px;
   }
   .target {
@@ -224,13 +233,17 @@
     stroke-width: 1.5;
   }
   h2 {
-    font-size: 19px;
-    line-height: 26px;
-    text-wrap: balance;
-  }
-  .todo {
-    font-size: 15px;
+    font-size: 16px;
     line-height: 22px;
+  }
+  .text p {
+    display: inline;
+    line-height: 22px;
+  }
+  /* A quiet site needs only one line. */
+  .normal h2 {
+    display: inline;
+    margin-right: 8px;
   }
   .actions {
     display: flex;
@@ -238,10 +251,11 @@
     justify-content: flex-end;
     align-self: center;
     gap: 8px;
-    max-width: 270px;
+    max-width: 420px;
   }
   input {
-    flex: 1 0 100%;
+    flex: 1 1 110px;
+    width: 110px;
   }
   .actions > :global(:not(input)) {
     flex: 1 0 auto;
@@ -250,25 +264,25 @@
     flex: 1 0 100%;
     order: 1;
   }
-  .actions :global(button) {
+  .actions :global(.action button) {
     width: 100%;
-  }
-  .actions .paused {
-    width: auto;
   }
   @media (max-width: 1199px) {
     .steady {
-      height: 136px;
+      height: 100px;
     }
   }
   @media (max-width: 699px) {
     .steady {
-      height: 244px;
+      height: 210px;
     }
     .actions {
       grid-column: 1 / -1;
       max-width: none;
-      margin-top: 10px;
+      margin: 6px 0;
+    }
+    input {
+      flex-basis: 100%;
     }
   }
 </style>

@@ -227,7 +227,7 @@ describe('an alarm', () => {
     expect(
       status({ alarms: listOf({ ...WARM, alarm: 'system/node-lost/lab-a', action: '' }) }),
     ).toMatchObject({
-      title: 'The node does not respond: lab-a, for 4 min.',
+      title: 'lab-a is down. The other nodes control all equipment.',
       target: 'cluster',
     });
   });

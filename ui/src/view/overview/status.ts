@@ -8,6 +8,7 @@
 import { formatMeasured } from '../../command/entry';
 import { quietTitleOf, unevaluatedOf, worstFirst } from '../../data/alarms';
 import { isControlled } from '../../data/controlled';
+import { describeLostNode, lostNodeOf } from '../../data/lost-node';
 import { numberOf } from '../../data/store';
 import {
   describeAlarm,
@@ -109,12 +110,21 @@ export function statusOf(input: StatusInput): Status {
   if (unowned.names.length > 0) return withoutOwner(unowned, cluster);
 
   const worst = worstFirst(alarms.alarms);
-  const alarm = worst.find(({ active }) => active) ?? worst[0];
+  const [alarm] = worst;
   if (!alarm) return normalStatus(alarms.alarms, cluster, input);
 
   const status = withOutage(alarmStatus(alarm, input), worst, input);
-  const context = [describeFloods(alarms.floods, input), status.context];
-  return { ...status, context: context.filter(Boolean).join(' ') };
+  const describeLoss = (each: AlarmStatus) =>
+    lostNodeOf(each) && input.isFresh ? describeLostNode(lostNodeOf(each), cluster) : '';
+  const otherLosses = worst.filter((each) => each !== alarm).map(describeLoss);
+  const context = [...otherLosses, describeFloods(alarms.floods, input), status.context];
+
+  const loss = describeLoss(alarm);
+  return {
+    ...status,
+    ...(loss && { title: loss, advice: guidanceOf(alarm) }),
+    context: context.filter(Boolean).join(' '),
+  };
 }
 
 /**

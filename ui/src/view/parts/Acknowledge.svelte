@@ -58,6 +58,7 @@
       {page}
       call="AcknowledgeAlarm"
       on={responsePathsOf(alarm)}
+      target="{alarm.alarm}#{alarm.occurrence}"
       disabled={isPending}
       onclick={acknowledge}>Acknowledge</GuardedButton
     >

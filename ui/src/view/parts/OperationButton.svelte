@@ -46,7 +46,16 @@
   }
 </script>
 
-<GuardedButton {page} {call} {on} {primary} disabled={isDisabled} onclick={run} {children} />
+<GuardedButton
+  {page}
+  {call}
+  {on}
+  {primary}
+  target={name}
+  disabled={isDisabled}
+  onclick={run}
+  {children}
+/>
 {#if error}
   <span class="error" role="alert">{error.code} {error.message} {error.remedy}</span>
 {/if}

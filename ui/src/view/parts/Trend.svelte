@@ -11,10 +11,12 @@
   interface Props {
     page: AppState;
     tag: string;
+    /** Further tags that share its axis. */
+    others?: readonly string[];
     /** Replaces the tag's normal range and alarm limits, for example with those of a draft. */
     scale?: Scale | undefined;
   }
-  let { page, tag, scale }: Props = $props();
+  let { page, tag, others = [], scale }: Props = $props();
 
   const { route } = $derived(page.address);
 </script>
@@ -28,7 +30,7 @@
   />
   <PagePlot
     {page}
-    subject={formatTraces([{ tag, range: {} }])}
+    subject={formatTraces([tag, ...others].map((tag) => ({ tag, range: {} })))}
     defaultMs={windowNamed('').ms}
     {scale}
   />

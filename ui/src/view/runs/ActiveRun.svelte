@@ -1,6 +1,6 @@
 <!-- A run in progress: its current step, its progress, its duration and Stop. -->
 <script lang="ts">
-  import { formatAge, formatDuration, formatMoment } from '../../format/time';
+  import { formatDuration, formatMoment } from '../../format/time';
   import type { RunRecord } from '../../gen/labkeeper/v1/run_record_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import { Query } from '../../state/query.svelte';
@@ -59,7 +59,7 @@
     return leftS < LONG_SLEEP_S ? waiting : `${waiting}, ${formatDuration(leftS * 1_000)} more`;
   });
   const duration = $derived(
-    formatAge(Math.max(0, page.site.ms - toMs(run.startedUnixNs ?? run.requestedUnixNs))),
+    formatDuration(Math.max(0, page.site.ms - toMs(run.startedUnixNs ?? run.requestedUnixNs))),
   );
 </script>
 

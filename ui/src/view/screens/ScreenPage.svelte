@@ -8,6 +8,7 @@
   import type { AppState } from '../../state/page.svelte';
   import { Query } from '../../state/query.svelte';
   import { screenTitle } from '../../state/screens.svelte';
+  import DemoControls from '../demo/DemoControls.svelte';
   import StatusBanner from '../overview/StatusBanner.svelte';
   import Empty from '../parts/Empty.svelte';
   import GuardedButton from '../parts/GuardedButton.svelte';
@@ -62,9 +63,20 @@
       to: '',
     });
 
+  /** How far the panel reaches from the window's right edge, in pixels. */
+  const PANEL_REACH = 400;
+
   let panel = $state<SetpointPanel>();
   /** The element that had the focus before the panel opened. */
   let opener: Element | null = null;
+  /** The panel lies over the screen, so that no symbol moves. It keeps away from the pointer. */
+  let pointer = { x: 0, y: 0 };
+  let place = $state.raw({ isLeft: false, isTop: false });
+  const isOpen = $derived(subject !== '');
+  $effect.pre(() => {
+    if (isOpen)
+      place = { isLeft: pointer.x > innerWidth - PANEL_REACH, isTop: pointer.y > innerHeight / 2 };
+  });
   $effect(() => {
     if (!subject) return;
     opener = document.activeElement;
@@ -78,6 +90,8 @@
   }
 </script>
 
+<svelte:window onpointerdown={({ clientX: x, clientY: y }) => (pointer = { x, y })} />
+
 {#if tab === 'edit' && page.isOperable && (stored || storedDraft(page, name))}
   <Editors {page}
     >{#snippet children({ ScreenEditor })}<ScreenEditor {page} {name} />{/snippet}</Editors
@@ -90,7 +104,12 @@
 {:else if !stored}
   <QueryResult {query} subject="The screen">{#snippet children()}{/snippet}</QueryResult>
 {:else}
-  {#if screens.start === name}<StatusBanner {page} />{/if}
+  {#if screens.start === name}
+    <StatusBanner {page} />
+    {#if page.site.cluster?.demonstration && page.isOperable}
+      <DemoControls {page} url={page.site.cluster.demonstration} />
+    {/if}
+  {/if}
   <div class="toolbar">
     <h2 class="page-title">{screenTitle({ name, title: stored.screen.title })}</h2>
     {#if hasPlots}<ScreenPeriod {page} />{/if}
@@ -104,9 +123,9 @@
   {#if revision > stored.revision && query.error}<OutdatedNotice
       text="A newer revision of the screen could not be loaded."
     />{/if}
-  <div class="work" class:open={subject}>
+  <div>
     {#if subject}
-      <aside aria-label="Selected tag">
+      <aside aria-label="Selected tag" class:left={place.isLeft} class:top={place.isTop}>
         <SetpointPanel {page} tag={subject} onleave={close} onclose={close} bind:this={panel} />
       </aside>
     {/if}
@@ -130,23 +149,28 @@
   h2 {
     flex: 1 1 7em;
   }
-  .work {
-    display: grid;
-    grid-template-columns: minmax(0, 1fr);
-    align-items: start;
-    gap: var(--gap);
+  aside {
+    position: fixed;
+    z-index: 5;
+    inset: auto 8px 52px;
+    display: flex;
+    flex-direction: column;
+    max-height: calc(50dvh - 60px);
+    border-radius: var(--radius);
+    box-shadow: var(--shadow-raised);
+  }
+  .top {
+    inset: 52px 8px auto;
   }
   @media (min-width: 900px) {
-    .open {
-      grid-template-columns: minmax(0, 1fr) 340px;
+    aside,
+    .top {
+      inset: 120px 24px auto auto;
+      width: 340px;
+      max-height: calc(100dvh - 170px);
     }
-    aside {
-      order: 1;
-      position: sticky;
-      top: 0;
-      display: flex;
-      flex-direction: column;
-      max-height: calc(100dvh - 140px);
+    .left {
+      inset: 120px auto auto 164px;
     }
   }
 </style>

@@ -1,6 +1,7 @@
 // Matches the selectors of a card against the site's tags. A selector is a tag, a device, a segment
 // or a glob. This module does no I/O.
 
+import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
 import type { Card } from '../../gen/labkeeper/v1/screen_pb.js';
 import type { Site } from '../../gen/labkeeper/v1/site_pb.js';
 import { tagChoices } from '../parts/tag-search';
@@ -43,6 +44,11 @@ export function selects(selector: string, path: string): boolean {
             .map((at) => at + 1);
   }
   return ends.length > 0;
+}
+
+/** Checks whether a selector matches an alarm, or a tag or a device that it concerns. */
+export function selectsAlarm(selector: string, { alarm, tags, devices }: AlarmStatus): boolean {
+  return [alarm, ...tags, ...devices].some((path) => selects(selector, path));
 }
 
 /** Returns the tags that a selector matches, sorted by path. */

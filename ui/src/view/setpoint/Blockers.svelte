@@ -1,6 +1,7 @@
 <!-- Lists the conditions that block or delay writes to a tag, with their remedies. -->
 <script lang="ts">
   import { formatSetpoint } from '../../command/entry';
+  import { trippedInterlockOf } from '../../data/alarm-equipment';
   import { RampState } from '../../gen/labkeeper/v1/command_pb.js';
   import type { ExplainReason } from '../../gen/labkeeper/v1/interlock_pb.js';
   import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
@@ -8,6 +9,7 @@
   import OperationButton from '../parts/OperationButton.svelte';
   import Link from '../parts/Link.svelte';
   import { LiveTag } from '../parts/live.svelte';
+  import Trip from '../parts/Trip.svelte';
   import { noticesOfTag } from '../tags/reading';
   import Control from './Control.svelte';
 
@@ -23,14 +25,23 @@
   const tag = $derived(reading.tag);
   // svelte-ignore state_referenced_locally (`page` never changes)
   const live = new LiveTag(page, () => tag);
-  /**
-   * The reasons to list. Holds are covered by the tag's notices, and control locks by `Control`.
-   */
-  const blockers = $derived(
-    reasons.filter(
-      ({ weight, about }) => weight !== 'tells' && !['hold', 'control', 'tag'].includes(about),
-    ),
+  /** The interlocks whose trip blocks this tag. */
+  const trips = $derived(
+    page.alarms.all
+      .filter(({ active, tags }) => active && tags.includes(tag))
+      .map(trippedInterlockOf)
+      .filter(() =>
+        reasons.some(({ about, weight }) => about === 'interlock' && weight !== 'tells'),
+      )
+      .filter(Boolean),
   );
+  /**
+   * The other reasons. Holds are covered by the tag's notices, and control locks by `Control`.
+   */
+  const blockers = $derived.by(() => {
+    const covered = ['hold', 'control', 'tag', ...(trips.length > 0 ? ['interlock'] : [])];
+    return reasons.filter(({ weight, about }) => weight !== 'tells' && !covered.includes(about));
+  });
   const isControlled = $derived(reasons.some(({ about }) => about === 'control'));
 </script>
 
@@ -64,6 +75,13 @@
   </div>
 {/if}
 {#if isControlled}<Control {page} {tag} {onchange} />{/if}
+{#each trips as interlock (interlock)}
+  <div data-testid="obstacle">
+    <Trip {page} {interlock}>
+      {#snippet otherwise()}<p class="notice">The interlock {interlock} has tripped.</p>{/snippet}
+    </Trip>
+  </div>
+{/each}
 {#each blockers as { about, code, message, remedy } (`${about} ${message}`)}
   <div class="notice" data-testid="obstacle">
     <p>

@@ -17,7 +17,9 @@
   } from '../../command/flow';
   import { describeSpeedUp, formatRate, rampDurationMs } from '../../command/ramp';
   import { highestRate, rampWrites, SHORT_RAMP_WRITES_MAX } from '../../command/ramp-plan';
+  import { confirmText } from '../../command/switch';
   import { numberOf } from '../../data/store';
+  import { titleOf } from '../../format/alarm';
   import { formatUnit } from '../../format/number';
   import { formatDuration } from '../../format/time';
   import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
@@ -102,6 +104,12 @@
   );
   const mustSelect = $derived(needsSelection(flow) && leftMs === 0);
   const isBlocked = $derived(needsCountersign && leftMs > 0);
+  const confirmation = $derived.by(() => {
+    if (mustSelect) return 'Select';
+    if (flow.kind !== 'switch') return 'Confirm';
+    const state = numberOf(flow.value) ? 'on' : 'off';
+    return confirmText(state, reading.labels, titleOf(reading.tag, page.config.site));
+  });
 
   /** Sends the command, or selects the tag first if that is required. */
   export function confirm(): void {
@@ -136,7 +144,9 @@
         >{#if step.delta}{' '}<span class="quiet">({step.delta})</span>{/if}
       {/if}
     </span>
-    <span class="quiet owner">{segment} on {reading.owner || 'its next owner'}</span>
+    {#if page.operator.hasInternals}
+      <span class="quiet owner">{segment} on {reading.owner || 'its next owner'}</span>
+    {/if}
   </p>
   <Facts
     label="Arguments"
@@ -190,8 +200,13 @@
     </p>
   {/if}
   <div class="buttons">
-    <button class="primary" disabled={isBlocked || isSelecting(flow)} onclick={confirm}>
-      {mustSelect ? 'Select' : 'Confirm'} <span class="key">Ctrl+Enter</span>
+    <button
+      class="primary"
+      data-testid="confirm"
+      disabled={isBlocked || isSelecting(flow)}
+      onclick={confirm}
+    >
+      {confirmation} <span class="key">Ctrl+Enter</span>
     </button>
     {#if isConflict}<button onclick={restart}>Start from the current value</button>{/if}
     <button onclick={onback}>Back</button>
@@ -249,6 +264,9 @@
     flex-wrap: wrap;
     gap: 8px;
     margin-top: 4px;
+  }
+  .primary {
+    white-space: normal;
   }
   .warning {
     padding-left: 8px;

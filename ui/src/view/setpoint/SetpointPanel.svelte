@@ -12,6 +12,7 @@
   import { titleOf } from '../../format/alarm';
   import { formatUnit } from '../../format/number';
   import ArrayPlot from '../parts/ArrayPlot.svelte';
+  import Icon from '../parts/Icon.svelte';
   import Indicator from '../parts/Indicator.svelte';
   import type { AppState } from '../../state/page.svelte';
   import { describeFencing } from '../../format/fencing';
@@ -60,12 +61,12 @@
     {#snippet above()}
       <div class="title">
         <h2>
-          {#if reading?.display?.title}<div>{reading.display.title}</div>{/if}<span
-            class:quiet={reading?.display?.title}
-            class:small={reading?.display?.title}><Path path={tag} /></span
-          >
+          <div>{titleOf(tag, page.config.site)}</div>
+          <span class="quiet small"><Path path={tag} /></span>
         </h2>
-        <button onclick={onclose}>Close</button>
+        <button class="ghost icon" aria-label="Close the panel" onclick={onclose}
+          ><Icon name="close" /></button
+        >
       </div>
       {#if !reading || !shown}
         <p class="quiet">{page.tags.loaded ? 'The site has no such tag.' : 'Not received yet.'}</p>
@@ -99,17 +100,18 @@
         {/if}
         {#if writable && !isAction}
           <dl>
-            <dt>Setpoint</dt>
-            <dd data-testid="setpoint">
-              {#if reading.setpoint}
+            {#if reading.setpoint}
+              {@const origin = describeOrigin(reading.setpoint, page.site.ms)}
+              <dt>Setpoint</dt>
+              <dd data-testid="setpoint">
                 {formatPresentSetpoint(reading)}
                 {formatUnit(reading.unit)}{reading.setpoint.state
                   ? ` · ${nameOfSetpoint(reading.setpoint)}`
                   : ''}
-                {@const origin = describeOrigin(reading.setpoint, page.site.ms)}
                 {#if origin}<div class="quiet origin">Set {origin}</div>{/if}
-              {:else}<span class="quiet">never set</span>{/if}
-            </dd>
+              </dd>
+            {:else}<dt>Setpoint</dt>
+              <dd class="quiet" data-testid="setpoint">none</dd>{/if}
             {#if reading.limits}
               <dt>Range</dt>
               <dd>{formatRange(reading.limits, reading.unit)}</dd>
@@ -170,6 +172,12 @@
   }
   h2 {
     overflow-wrap: anywhere;
+  }
+  h2 div {
+    font-size: 16px;
+  }
+  h2 span {
+    font-weight: 400;
   }
   .now {
     display: flex;

@@ -75,6 +75,7 @@
 
 <div
   class="box"
+  class:strip={lane.axes.every(({ labels }) => labels && labels.size <= 2)}
   style:--axis="{hasTimes ? TIME_AXIS_HEIGHT - PADDING : 0}px"
   bind:clientWidth={width}
   bind:clientHeight={height}
@@ -112,6 +113,10 @@
     position: relative;
     flex: 1 0 calc(var(--lane-height) + var(--axis));
     pointer-events: none;
+  }
+  /* A switch has only two levels. */
+  .strip {
+    flex: 0 0 calc(48px + var(--axis));
   }
   .canvas {
     position: absolute;

@@ -5,6 +5,7 @@
   import { spreadOf } from '../../data/trend';
   import { formatTagValue, formatUnit } from '../../format/number';
   import Icon from '../parts/Icon.svelte';
+  import { sharedEnding } from './lanes';
   import { hueOf } from './palette';
   import type { PlottedTrace } from './trace';
 
@@ -13,6 +14,8 @@
     /** The cursor's time (UTC, ms), or undefined if there is no cursor. */
     at: number | undefined;
     endMs: number;
+    /** Whether the words that all names share are left out, so that the legend needs one row. */
+    isCompact: boolean;
     /** Replaces the value at the end of the plot. */
     current?: Snippet<[tag: string]> | undefined;
     onisolate: (tag: string, isAdditive: boolean) => void;
@@ -20,9 +23,13 @@
     /** Fits the lane's axes to its data. Undefined if they follow the data already. */
     onfit?: (() => void) | undefined;
   }
-  let { traces, at, endMs, current, onisolate, onedit, onfit }: Props = $props();
+  let { traces, at, endMs, isCompact, current, onisolate, onedit, onfit }: Props = $props();
 
   const spreads = $derived(new Map(traces.map(({ tag, series }) => [tag, spreadOf(series.rows)])));
+  const ending = $derived(isCompact ? sharedEnding(traces.map((trace) => trace.displayName)) : '');
+  const hidesSource = $derived(
+    isCompact && traces.length > 1 && traces.every(({ source }) => source === traces[0]?.source),
+  );
   const valueAt = (trace: PlottedTrace, time: number) =>
     formatTagValue(rowAt(trace.series, time)?.value ?? NaN, trace, spreads.get(trace.tag));
 </script>
@@ -42,8 +49,16 @@
           >{traces.length > 1 ? i + 1 : ''}</span
         >
         <span
-          ><b>{displayName}</b>
-          <span class="quiet small">{source}{settings.isRight ? ', right axis' : ''}</span></span
+          ><b
+            >{displayName.slice(0, displayName.length - ending.length)}<span class="sr-only"
+              >{ending}</span
+            ></b
+          >
+          <span class="quiet small"
+            ><span class:sr-only={hidesSource}>{source}</span>{settings.isRight
+              ? ', right axis'
+              : ''}</span
+          ></span
         >
       </button>
       {#if error}<span class="small error">{error}</span>
@@ -84,7 +99,7 @@
     z-index: 2;
     display: flex;
     flex-wrap: wrap;
-    gap: 0 16px;
+    gap: 0 12px;
     background: var(--panel);
   }
   li {

@@ -13,7 +13,7 @@
   import Link from '../parts/Link.svelte';
   import CurrentValue from './CurrentValue.svelte';
   import { lanesOf, TRACES_MAX, withIsolated } from './lanes';
-  import { marksInSpan, noteMarks } from './marks';
+  import { alarmMarks, marksForTags, marksInSpan, noteMarks } from './marks';
   import NoteButton from './NoteButton.svelte';
   import { lengthOf, limited, windowOfLength, zoomOf, zoomRoute } from './period';
   import Plot from './Plot.svelte';
@@ -81,7 +81,8 @@
     untrack(() => page),
     () => ({ tags, ...fetchedSpan }),
   );
-  const marks = $derived(marksInSpan(noteMarks(notes.marks), span));
+  const alarms = $derived(marksForTags(alarmMarks([], page.alarms.all, page.config.site), tags));
+  const marks = $derived(marksInSpan([...noteMarks(notes.marks), ...alarms], span));
 
   /** A cursor that was left behind would keep old values in the legend. */
   function onfocusout({

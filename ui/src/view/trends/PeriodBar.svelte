@@ -5,7 +5,7 @@
   import { phone } from '../parts/phone';
   import Tabs from '../parts/Tabs.svelte';
   import { WINDOWS } from '../windows';
-  import { panned, zoomed } from './period';
+  import { lastNight, panned, zoomed } from './period';
   import PeriodDialog from './PeriodDialog.svelte';
   import PeriodSelect from './PeriodSelect.svelte';
 
@@ -45,6 +45,7 @@
       chosen={windowName}
       onchoose={onwindow}
     />
+    <button onclick={() => onzoom(lastNight(nowMs))}>Last night</button>
     <button onclick={() => (isTyping = true)}><Icon name="clock" />Custom range</button>{/if}
   <span class="steps">
     {#each STEPS as { label, icon, next } (label)}

@@ -2,6 +2,7 @@
 <script lang="ts">
   import type { Span } from '../../data/series';
   import { WINDOWS } from '../windows';
+  import { lastNight } from './period';
   import PeriodDialog from './PeriodDialog.svelte';
 
   interface Props {
@@ -17,7 +18,7 @@
   }
   let { span, nowMs, windowName, defaultText, onwindow, onzoom }: Props = $props();
 
-  const [ZOOMED, CUSTOM] = ['zoomed', 'custom'];
+  const [ZOOMED, NIGHT, CUSTOM] = ['zoomed', 'night', 'custom'];
 
   let isTyping = $state(false);
   const chosen = $derived(windowName ?? ZOOMED);
@@ -29,6 +30,7 @@
   function onchange({ currentTarget: select }: { currentTarget: HTMLSelectElement }) {
     isTyping = select.value === CUSTOM;
     if (isTyping) select.value = chosen;
+    else if (select.value === NIGHT) onzoom(lastNight(nowMs));
     else onwindow(select.value);
   }
 </script>
@@ -36,6 +38,7 @@
 <select aria-label="Time range" value={chosen} {onchange}>
   {#if defaultText}<option value="">{defaultText}</option>{/if}
   {#each names as name (name)}<option value={name}>Last {name}</option>{/each}
+  <option value={NIGHT}>Last night</option>
   {#if windowName === undefined}<option value={ZOOMED} disabled>Zoomed</option>{/if}
   <option value={CUSTOM}>Custom …</option>
 </select>

@@ -203,6 +203,12 @@
   <i class={kind} style:left="{xOf(from)}%" style:width="{xOf(to) - xOf(from)}%"></i>
 {/snippet}
 
+{#snippet events()}
+  <div class="marks" class:over={isCompact} style:margin-inline="{margins[0]}px {margins[1]}px">
+    <Marks {marks} {xOf} {formatTime} onpoint={(time) => (pinnedMs = time)} />
+  </div>
+{/snippet}
+
 <div class="lanes" style:--lane-height="{laneHeight}px">
   <div
     class="area"
@@ -235,12 +241,8 @@
       >
     {/if}
   </div>
-  {#if !isCompact || marks.length > 0}
-    <div class="marks" style:margin="0 {margins[1]}px 0 {margins[0]}px">
-      <Marks {marks} {xOf} {formatTime} onpoint={(time) => (pinnedMs = time)} />
-    </div>
-  {/if}
-  {#each lanes as lane (lane.traces.map(({ tag }) => tag).join())}
+  {#if !isCompact}{@render events()}{/if}
+  {#each lanes as lane, i (lane.traces.map(({ tag }) => tag).join())}
     {@const onfit =
       onedit && onrange && lane.axes.some(isFixed)
         ? () =>
@@ -253,11 +255,13 @@
       traces={lane.traces}
       at={cursor}
       endMs={span.to}
+      {isCompact}
       {current}
       {onisolate}
       {onedit}
       {onfit}
     />
+    {#if isCompact && i === 0 && marks.length > 0}{@render events()}{/if}
     {#if curvesOf(lane).length > 0}
       <LanePlot
         {lane}
@@ -330,5 +334,13 @@
     z-index: 2;
     flex: none;
     height: 26px;
+  }
+  /* The markers lie over the curves, so that a new one moves nothing below the plot. */
+  .over {
+    margin-bottom: -26px;
+    pointer-events: none;
+  }
+  .over :global(button) {
+    pointer-events: auto;
   }
 </style>

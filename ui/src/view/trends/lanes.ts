@@ -86,3 +86,11 @@ export function withIsolated(
     isHidden: isolated.length > 0 && !isolated.includes(trace.tag),
   }));
 }
+
+/** Returns the last words that several names share, such as " temperature". No name becomes empty. */
+export function sharedEnding([first = '', ...others]: readonly string[]): string {
+  const endings = [...first.matchAll(/ /g)].map(({ index }) => first.slice(index));
+  const isShared = (ending: string) =>
+    others.every((name) => name.endsWith(ending) && name !== first);
+  return (others.length > 0 && endings.find(isShared)) || '';
+}

@@ -3,6 +3,7 @@
 
 import { formatSetpoint, type Labels } from '../../command/entry';
 import { startOf } from '../../command/recent';
+import { devicesOfAlarm } from '../../data/alarm-equipment';
 import type { Span } from '../../data/series';
 import { describeAlarm, priorityOf, type Priority, tagOfAlarm } from '../../format/alarm';
 import { formatUnit } from '../../format/number';
@@ -20,6 +21,8 @@ export interface Mark extends Span {
   kind: 'alarm' | 'command' | 'takeover' | 'note';
   /** Set for an alarm. */
   priority?: Priority;
+  /** For an alarm, its own tag, or else the names of the devices that it concerns. */
+  about?: readonly string[];
 }
 
 /** The transitions that annunciate an alarm. */
@@ -44,35 +47,25 @@ export function alarmMarks(
 ): Mark[] {
   const raisedEntries = journal
     .filter(({ transition }) => RAISING_TRANSITIONS.includes(transition))
-    .map(({ alarm, occurrence, priority, timeUnixNs }) => ({
-      alarm,
-      occurrence,
-      priority,
-      at: timeUnixNs,
-    }));
-  const present = listed.map(({ alarm, occurrence, priority, raisedUnixNs = 0n }) => ({
-    alarm,
-    occurrence,
-    priority,
-    at: raisedUnixNs,
-  }));
-  const marks = [...raisedEntries, ...present].flatMap(
-    ({ alarm, occurrence, priority, at }): Mark[] => {
-      const urgency = priorityOf(priority);
-      if (!urgency || at === 0n) return [];
-      const { displayName, source } = describeAlarm(alarm, site);
-      return [
-        {
-          id: `${alarm} ${occurrence}`,
-          kind: 'alarm',
-          priority: urgency,
-          text: `${displayName}, ${source}`,
-          from: msOf(at),
-          to: msOf(at),
-        },
-      ];
-    },
-  );
+    .map((entry) => ({ ...entry, at: entry.timeUnixNs }));
+  const present = listed.map((status) => ({ ...status, at: status.raisedUnixNs ?? 0n }));
+  const marks = [...raisedEntries, ...present].flatMap((raised): Mark[] => {
+    const { alarm, occurrence, priority, at } = raised;
+    const urgency = priorityOf(priority);
+    if (!urgency || at === 0n) return [];
+    const { displayName, source } = describeAlarm(alarm, site);
+    return [
+      {
+        id: `${alarm} ${occurrence}`,
+        kind: 'alarm',
+        priority: urgency,
+        about: tagOfAlarm(alarm) ? [tagOfAlarm(alarm)] : devicesOfAlarm(raised),
+        text: `${displayName}, ${source}`,
+        from: msOf(at),
+        to: msOf(at),
+      },
+    ];
+  });
   return [...new Map(marks.map((mark) => [mark.id, mark])).values()];
 }
 
@@ -85,9 +78,10 @@ export function journalCompleteSince(journal: readonly AlarmJournalEntry[]): num
   return oldest && oldest.number > 1n ? msOf(oldest.timeUnixNs) : 0;
 }
 
-/** Returns the alarm markers that belong to these tags. */
+/** Returns the alarm markers that belong to these tags, or to their devices. */
 export function marksForTags(marks: readonly Mark[], tags: readonly string[]): Mark[] {
-  return marks.filter(({ id }) => tags.includes(tagOfAlarm(id.split(' ')[0] ?? '')));
+  const wanted = new Set(tags.flatMap((tag) => [tag, tag.split('/')[1]]));
+  return marks.filter(({ about }) => about?.some((each) => wanted.has(each)));
 }
 
 /** Returns a marker for each command to these tags, without duplicates. */

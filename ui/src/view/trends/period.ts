@@ -1,6 +1,7 @@
 // The period that a plot shows: zooming, panning, and its form in a URL. This module does no I/O.
 
 import type { Span } from '../../data/series';
+import { formatLocalInput, parseLocalInput, startOfDay } from '../../format/time';
 import type { Route } from '../route';
 import { DAY, type Window, windowNamed } from '../windows';
 
@@ -87,4 +88,11 @@ export function limited(span: Span, nowMs: number): Span {
   const fitted = isAllowed ? span : zoomed(span, 1);
   const shift = Math.max(-fitted.from, Math.min(0, nowMs - fitted.to));
   return { from: fitted.from + shift, to: fitted.to + shift };
+}
+
+/** Returns the latest night in the chosen zone, from 18:00 to 08:00 or until now. */
+export function lastNight(nowMs: number): Span {
+  const at = (days: number, time: string) =>
+    parseLocalInput(`${formatLocalInput(startOfDay(nowMs, days)).slice(0, 10)}T${time}`);
+  return { from: at(-1, '18:00'), to: Math.min(at(0, '08:00'), nowMs) };
 }

@@ -6,7 +6,7 @@
   import type { AppState } from '../../../state/page.svelte';
   import AlarmTable from '../../overview/AlarmTable.svelte';
   import Icon from '../../parts/Icon.svelte';
-  import { selects } from '../selectors';
+  import { selectsAlarm } from '../selectors';
 
   let { page, selectors }: { page: AppState; selectors: readonly string[] } = $props();
 
@@ -16,7 +16,7 @@
   const { query } = $derived(page.alarms);
   const selected = $derived(
     page.alarms.all.filter(
-      ({ alarm }) => selectors.length === 0 || selectors.some((each) => selects(each, alarm)),
+      (alarm) => selectors.length === 0 || selectors.some((each) => selectsAlarm(each, alarm)),
     ),
   );
   const alarms = $derived(worstFirst(selected));

@@ -65,7 +65,7 @@
           {:else if readback !== tag && reading.access === Access.READ_WRITE}
             <!-- The large value is another tag's, so the device's own setting would be missing. -->
             The device is set to <Reading live={own} />
-          {:else}Never set{/if}
+          {:else}&nbsp;{/if}
         </p>
       {/if}
     {/snippet}

@@ -33,6 +33,7 @@
               type="button"
               class="target"
               aria-label={name}
+              aria-current={page.address.route.subject === tag ? 'true' : undefined}
               title={tag}
               onclick={() => onopen(tag)}
             ></button>

@@ -67,7 +67,7 @@
     const range = live.reading?.type === 'bool' ? { min: 0, max: 1 } : page.config.scaleOf(tag);
     return fillPercent(live.number, item.min ?? range?.min ?? 0, item.max ?? range?.max ?? 100);
   });
-  const alarm = $derived(tag ? page.alarms.byTag.get(tag) : undefined);
+  const alarm = $derived(page.alarms.byTag.get(tag) ?? page.alarms.byTag.get(item.operate));
   const priority = $derived(alarm && priorityOf(alarm.priority));
   const points = $derived(item.points.map(({ x, y }) => `${x},${y}`).join(' '));
 </script>
@@ -256,6 +256,9 @@
   }
   .item > :global(.target:hover) {
     border-color: var(--edge);
+  }
+  .item > :global(.target[aria-current='true']) {
+    border: 2px solid var(--focus);
   }
   :global(.kiosk) .item > :global(.target) {
     pointer-events: none;
