@@ -250,7 +250,13 @@ impl<'q> SeriesReader<'q> {
         let mut parts = query.parts(&mut self.preferred, &name, &query.period)?;
         let [imported, _] = &self.preferred;
         let may_be_outdated = || {
-            has_outdated_rollups(parts.iter(), query.period.end)
+            // An import of any tag delays the new rollups of all imported tags.
+            let mut chunks = parts.iter().flat_map(|part| &part.chunks);
+            let is_delayed = imported.has_unflushed_chunk()
+                && chunks.any(|chunk| chunk.is_recorded && chunk.span.is_imported());
+
+            is_delayed
+                || has_outdated_rollups(parts.iter(), query.period.end)
                 || imported.has_recent_removal(&name)
         };
         if query.allows_rollups() && may_be_outdated() {

@@ -212,6 +212,11 @@ impl<'f> SourceScan<'f> {
         !Removals::of_tag(recent.map(|(span, _)| *span), name).is_empty()
     }
 
+    /// Returns whether a chunk is in no file yet. The rollups of its day wait for that.
+    pub(crate) fn has_unflushed_chunk(&self) -> bool {
+        self.sources.chunks.iter().any(|chunk| chunk.needs_flush())
+    }
+
     /// Returns the parts of "device/tag", or `None` if the rows from files exceed `rows_left`.
     pub(crate) fn parts(
         &mut self,
@@ -311,9 +316,12 @@ impl Recorder {
         };
         let mut source_set = SourceSet::default();
         // The journal can outlast a day's files, but without the imports that corrected that day.
+        // The value at the start may come from the previous day.
         let first_day = day_of(from_ms);
-        let has_samples =
-            |store: Arc<FileStore>| !store.files_of(segment, first_day..first_day + 1).is_empty();
+        let has_samples = |store: Arc<FileStore>| {
+            let mut days = first_day - 1..=first_day;
+            days.all(|day| !store.files_of(segment, day..day + 1).is_empty())
+        };
         let is_complete = complete_since.is_some_and(|since| since <= from_ms);
         if !is_complete || !self.store(Tier::Samples).is_none_or(has_samples) {
             sources.extend(self.files_of(segment, (from_ms, to_ms), &source_set)?);
