@@ -106,16 +106,16 @@ def test_each_switch_off_of_a_trip_names_its_outputs_and_its_cause(tmp_path: Pat
 
         # The magnet's ramp outlasts the test.
         site.write_register("plc", 3, 1)
-        expect(1, "water is forcing hall/plc/magnet, hall/plc/turbo to the safe state: ")
+        expect(1, "water began forcing hall/plc/magnet, hall/plc/turbo to the safe state: ")
 
         until(lambda: lab.read("hall/plc/turbo").value == 0, "the pump is off")
         site.write_register("plc", 0, 1)
-        expect(2, "water is forcing hall/plc/turbo to the safe state again")
+        expect(2, "water began forcing hall/plc/turbo to the safe state again")
 
         site.cli("interlocks", "defeat", "water", "--for", "1h", "--reason", "a broken sensor")
         lab.set("hall/plc/turbo", 1, wait="verified")
         site.cli("interlocks", "defeat", "water", "--for", "2s", "--reason", "a broken sensor")
-        expect(3, "defeat of the interlock water has ended, so it is forcing hall/plc/magnet, ")
+        expect(3, "defeat of the interlock water has ended, so it began forcing hall/plc/magnet, ")
 
 
 def test_not_safe_outlasts_its_trip_while_a_command_for_the_safe_value_has_failed(

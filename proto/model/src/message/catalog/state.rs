@@ -320,10 +320,10 @@ messages! {
     outputs_switched_off(tags) "A takeover or a restart of the device has left {tags} at the safe value";
     outputs_found_safe(tags) "A new owner has found {tags} at the safe value, and leaves that as it is; it may have been switched off by hand, or by a trip that was not reported";
     outputs_tripped(tags) "An interlock has forced {tags} to the safe state";
-    interlock_forced(interlock, tags) "The interlock {interlock} is forcing {tags} to the safe state";
-    interlock_forced_again(interlock, tags) "The interlock {interlock} is forcing {tags} to the safe state again";
-    forced_after_defeat(interlock, tags) "The defeat of the interlock {interlock} has ended, so it is forcing {tags} to the safe state";
-    policy_forced(tags) "The takeover policy is forcing {tags} to the safe value, after a takeover or a restart of the device";
+    interlock_forced(interlock, tags) "The interlock {interlock} began forcing {tags} to the safe state";
+    interlock_forced_again(interlock, tags) "The interlock {interlock} began forcing {tags} to the safe state again";
+    forced_after_defeat(interlock, tags) "The defeat of the interlock {interlock} has ended, so it began forcing {tags} to the safe state";
+    policy_forced(tags) "The takeover policy began forcing {tags} to the safe value, after a takeover or a restart of the device";
     run_output_lost(tag) "{tag} has left the value that the run had set";
     output_forced(tag, cause) "{tag} was forced to its safe state {cause}";
     by_interlock(interlock) "by the interlock {interlock}";

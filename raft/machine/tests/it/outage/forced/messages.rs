@@ -119,9 +119,9 @@ fn each_switch_off_names_its_outputs_whatever_is_active_or_acknowledged() {
     assert_eq!(
         lab.messages(OFF),
         [
-            "The interlock lid is forcing hall/psu/pump, hall/psu/voltage to the safe state: it is open",
-            "The interlock lid is forcing hall/psu/pump to the safe state again: it is open",
-            "The defeat of the interlock lid has ended, so it is forcing hall/psu/pump to the safe state: it is open",
+            "The interlock lid began forcing hall/psu/pump, hall/psu/voltage to the safe state: it is open",
+            "The interlock lid began forcing hall/psu/pump to the safe state again: it is open",
+            "The defeat of the interlock lid has ended, so it began forcing hall/psu/pump to the safe state: it is open",
         ]
     );
 }
@@ -176,7 +176,7 @@ fn policy_is_announced_during_a_trip_from_level_6() {
         let messages = lab.messages(OFF);
         assert_eq!(messages.len(), count, "{level:?}");
         for text in messages {
-            assert!(text.starts_with("The takeover policy is forcing hall/psu/pump "));
+            assert!(text.starts_with("The takeover policy began forcing hall/psu/pump "));
         }
     }
 }
