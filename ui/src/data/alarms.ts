@@ -70,8 +70,8 @@ export function summaryOf(alarms: readonly AlarmStatus[]): AlarmSummary {
   };
 }
 
-/** Returns the most urgent annunciated alarm of each tag. The site sorts the list by urgency. */
+/** Returns the most urgent annunciated alarm of each tag. */
 export function worstByTag(alarms: readonly AlarmStatus[]): ReadonlyMap<string, AlarmStatus> {
-  const mildestFirst = alarms.filter(isAnnunciated).reverse();
+  const mildestFirst = [...worstFirst(alarms)].reverse();
   return new Map(mildestFirst.flatMap((alarm) => tagsOfAlarm(alarm).map((tag) => [tag, alarm])));
 }

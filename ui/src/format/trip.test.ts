@@ -46,6 +46,28 @@ it('calls an output off only if it reads so', () => {
 it('has the same words in the logbook', () => {
   const { title, detail } = trip('tripped', false, 0);
   expect(`${title} ${detail}`).toBe(
-    `${describeForced(HEATER, 'cooling', site)} Flow is 0.0 L/min now.`,
+    `${describeForced(HEATER, 'false', 'cooling', site)} Flow is 0.0 L/min now.`,
   );
+});
+
+it('calls a magnet safe only when its field is, and never without a reading', () => {
+  const TARGET = 'hall/magnet/target';
+  const tags = {
+    target: { type: 'f32', unit: 'T', safe: number(0), position: 'field' },
+    field: { type: 'f32', unit: 'T' },
+  };
+  const lab = create(SiteSchema, { devices: { magnet: { tags } } });
+  const describe = (field: number | undefined, defeat?: { by: string }) => {
+    const fields = { name: 'quench', stage: 'protect', tags: [TARGET], forced: [TARGET] };
+    const status = create(InterlockStatusSchema, { ...fields, ...(defeat && { defeat }) });
+    const reading = field === undefined ? undefined : number(field);
+    return describeTrip(status, lab, (tag) => (tag === TARGET ? number(0) : reading));
+  };
+
+  expect(describe(6.8).title).toBe('Target of magnet not safe yet.');
+  expect(describe(6.8).detail).toMatch(/Field is 6\.80* T now\.$/);
+  expect(describe(undefined).title).toBe('Target of magnet not confirmed safe.');
+  expect(describe(0).title).toMatch(/^Target of magnet set to 0/);
+  expect(describe(0, { by: 'ann' }).title).toBe('Target of magnet not protected.');
+  expect(describeForced(TARGET, '1 T', 'quench', lab)).toMatch(/^Target of magnet set to 1 T\./);
 });

@@ -4,7 +4,7 @@
 import { formatMeasured } from '../command/entry';
 import { numberOf } from '../data/store';
 import type { InterlockStatus } from '../gen/labkeeper/v1/interlock_pb.js';
-import type { Site, Tag } from '../gen/labkeeper/v1/site_pb.js';
+import { Access, type Site, type Tag } from '../gen/labkeeper/v1/site_pb.js';
 import type { Value } from '../gen/labkeeper/v1/value_pb.js';
 import { humanize, titleOf } from './alarm';
 import { formatList } from './list';
@@ -17,7 +17,7 @@ export interface TripText {
   detail: string;
 }
 
-/** Returns a tag's value if its quality is good. */
+/** Returns a tag's value if it is good and fresh. */
 type ValueOf = (tag: string) => Value | undefined;
 
 /** More names would not fit into a banner. */
@@ -39,21 +39,47 @@ function whenSafe(config: Tag | undefined): string {
   return `set to ${formatMeasured(config.safe, config)} ${formatUnit(config.unit)}`.trim();
 }
 
-/** An output that can be read counts as safe only if it shows its safe value. */
-function stateOf(tag: string, status: InterlockStatus, site: Site | undefined, valueOf: ValueOf) {
+/** Returns the readable tags that show where an output is. A supply's own tag is only its target. */
+export function witnessesOf(tag: string, site: Site | undefined): string[] {
   const config = configOf(tag, site);
+  if (!config?.safe) return [];
+
+  const device = tag.slice(0, tag.lastIndexOf('/'));
+  const others = [config.position, config.verify?.readback].filter(Boolean);
+  const own = config.access === Access.WRITE ? [] : [tag];
+  return [...new Set([...others.map((name) => `${device}/${name}`), ...own])];
+}
+
+function isSafeValue(value: Value, { safe, verify }: Tag): boolean {
+  if (value.kind.value === safe?.kind.value) return true;
+
+  const relative = Math.abs(numberOf(safe)) * (verify?.relative ?? 0);
+  return Math.abs(numberOf(value) - numberOf(safe)) <= Math.max(verify?.tolerance ?? 0, relative);
+}
+
+/** Returns a tag that shows that an output has not reached its safe value. */
+function unsafeWitnessOf(tag: string, site: Site | undefined, valueOf: ValueOf) {
+  const config = configOf(tag, site);
+  return witnessesOf(tag, site).find((witness) => {
+    const value = valueOf(witness);
+    return config && value && !isSafeValue(value, config);
+  });
+}
+
+/** An output counts as safe only if all that can be read of it has its safe value. */
+function stateOf(tag: string, status: InterlockStatus, site: Site | undefined, valueOf: ValueOf) {
+  if (status.defeat) return 'not protected';
   if (status.stage === 'permit') return 'blocked';
 
-  const value = valueOf(tag);
-  if (!config?.safe || !value) {
+  const config = configOf(tag, site);
+  const witnesses = witnessesOf(tag, site);
+  if (witnesses.length === 0) {
     if (status.forced.includes(tag)) return whenSafe(config);
     return config?.safe ? 'not confirmed safe' : 'blocked';
   }
 
-  const distance = Math.abs(numberOf(value) - numberOf(config.safe));
-  const isSafe =
-    distance <= (config.verify?.tolerance ?? 0) || value.kind.value === config.safe.kind.value;
-  return isSafe ? whenSafe(config) : 'not safe yet';
+  if (unsafeWitnessOf(tag, site, valueOf)) return 'not safe yet';
+  return witnesses.every(valueOf) ? whenSafe(config) : 'not confirmed safe';
 }
 
 function listOf(tags: readonly string[], site: Site | undefined): string {
@@ -80,10 +106,23 @@ function causeOf(interlock: string, isLatched: boolean, site: Site | undefined):
   return `The interlock “${name}” ${isLatched ? 'needs a reset' : 'has tripped'}.`;
 }
 
-/** Describes a past event, in which a trip has made one output safe. */
-export function describeForced(tag: string, interlock: string, site: Site | undefined): string {
-  const title = headline([[tag, whenSafe(configOf(tag, site))]], site);
-  return `${title} ${causeOf(interlock, false, site)}`;
+/**
+ * Describes a past event, in which a trip has made one output safe. `value` is the recorded safe
+ * value, because the configured one may have changed. It is empty for an action or a stop.
+ */
+export function describeForced(
+  tag: string,
+  value: string,
+  interlock: string,
+  site: Site | undefined,
+): string {
+  const config = configOf(tag, site);
+  const label = config?.labels[value];
+
+  let state = `set to ${label ?? value}`;
+  if (value === '') state = config?.action ? 'called' : 'stopped';
+  if (value === 'false' && !label) state = 'switched off';
+  return `${headline([[tag, state]], site)} ${causeOf(interlock, false, site)}`;
 }
 
 export function describeTrip(
@@ -91,7 +130,7 @@ export function describeTrip(
   site: Site | undefined,
   valueOf: ValueOf,
 ): TripText {
-  const describeInput = (tag: string) => {
+  const describeReading = (tag: string) => {
     const value = valueOf(tag);
     const config = configOf(tag, site);
     if (!value) return `${titleOf(tag, site)} has no good reading.`;
@@ -104,8 +143,11 @@ export function describeTrip(
     stateOf(tag, status, site, valueOf),
   ]);
   const cause = causeOf(status.name, status.state === 'latched', site);
+  const unsafe = status.tags.flatMap((tag) => unsafeWitnessOf(tag, site, valueOf) ?? []);
+  const readings = [...status.inputs.slice(0, NAMES_MAX), ...unsafe.slice(0, NAMES_MAX)];
+  const defeat = status.defeat ? [`${status.defeat.by} has defeated it.`] : [];
   return {
     title: headline(states, site),
-    detail: [cause, ...status.inputs.slice(0, NAMES_MAX).map(describeInput)].join(' '),
+    detail: [cause, ...defeat, ...readings.map(describeReading)].join(' '),
   };
 }

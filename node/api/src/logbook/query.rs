@@ -118,7 +118,9 @@ impl Entry<'_> {
                 detail: entry.detail.to_string(),
                 action: entry.action.clone(),
                 before: entry.before.clone(),
-                after: entry.after.clone(),
+                after: entry
+                    .forced_value()
+                    .map_or_else(|| entry.after.clone(), |value| value.to_string()),
                 interlock: entry
                     .forcing_interlock()
                     .map(|name| name.to_string())

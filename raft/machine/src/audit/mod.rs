@@ -66,6 +66,12 @@ impl AuditEntry {
         let [interlock] = safe_action.or_else(|| self.detail.arguments(&catalog::stopped_by))?;
         Some(interlock)
     }
+
+    /// Returns the safe value with its unit, if the entry records that a trip has written one.
+    pub fn forced_value(&self) -> Option<Message> {
+        let [value, _] = self.detail.arguments(&catalog::safe_value_forced)?;
+        Some(value)
+    }
 }
 
 /// The content of an audit entry, without its number and time.

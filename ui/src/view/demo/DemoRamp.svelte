@@ -26,7 +26,7 @@
 
 {#if live.reading}
   <div class="toolbar" role="group" aria-label="Furnace ramp">
-    <span>Furnace ramp</span>
+    <span>Furnace setpoint</span>
     <Reading {live} isLarge />
     {#if ramp}
       <progress value={progress} aria-label="Progress of the ramp"></progress>

@@ -12,9 +12,9 @@
 
   const name = $derived(alarm.alarm);
   const priority = $derived(priorityOf(alarm.priority));
-  const age = $derived(
-    formatAge(Math.max(0, page.site.ms - Number(alarm.sinceUnixNs / 1_000_000n))),
-  );
+  /** An event can be raised again while its alarm is still active. */
+  const sinceNs = $derived((alarm.active && alarm.raisedUnixNs) || alarm.sinceUnixNs);
+  const age = $derived(formatAge(Math.max(0, page.site.ms - Number(sinceNs / 1_000_000n))));
 </script>
 
 <div class="alarm" {@attach showsAlarm(name)}>

@@ -3,7 +3,7 @@
   import { isWritable } from '../../command/entry';
   import { isRampActive } from '../../command/ramp';
   import { devicesOfAlarm, trippedInterlockOf } from '../../data/alarm-equipment';
-  import { isAnnunciated } from '../../data/alarms';
+  import { worstFirst } from '../../data/alarms';
   import { isBookkeeping } from '../../data/bookkeeping';
   import { leadingGroupOf, rankedTags } from '../../data/importance';
   import { Access } from '../../gen/labkeeper/v1/site_pb.js';
@@ -127,7 +127,7 @@
         ),
   );
   const alarms = $derived(
-    page.alarms.all.filter((alarm) => isAnnunciated(alarm) && devicesOfAlarm(alarm).includes(name)),
+    worstFirst(page.alarms.all).filter((alarm) => devicesOfAlarm(alarm).includes(name)),
   );
 
   let controls = $state<Record<string, TagControl>>({});

@@ -23,9 +23,9 @@
   });
 
   const deviceInterlocks = $derived(
-    (query.data?.interlocks ?? [])
-      .filter(({ tags }) => tags.some((tag) => tag.startsWith(`${device}/`)))
-      .sort((a, b) => Number(a.state === 'healthy') - Number(b.state === 'healthy')),
+    (query.data?.interlocks ?? []).filter(({ tags }) =>
+      tags.some((tag) => tag.startsWith(`${device}/`)),
+    ),
   );
   const STATE_LABELS: Record<string, string> = {
     healthy: 'Met',

@@ -1,7 +1,7 @@
 // Derives each device's health and worst alarm from its tags. This module does no I/O.
 
 import { devicesOfAlarm } from '../../data/alarm-equipment';
-import { isAnnunciated } from '../../data/alarms';
+import { worstFirst } from '../../data/alarms';
 import type { Scale } from '../../data/bands';
 import { formatBound } from '../../format/number';
 import type { Trust } from '../../format/quality';
@@ -51,7 +51,7 @@ export function devicesOf(
   quarantined: ReadonlyMap<string, string>,
   configured: Site['devices'] = {},
 ): Device[] {
-  const mildestFirst = alarms.filter(isAnnunciated).reverse();
+  const mildestFirst = [...worstFirst(alarms)].reverse();
   const worst = new Map(
     mildestFirst.flatMap((alarm) => devicesOfAlarm(alarm).map((name) => [name, alarm] as const)),
   );

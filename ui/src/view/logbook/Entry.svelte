@@ -56,7 +56,9 @@
     ),
   );
   const detail = $derived(
-    entry.interlock ? describeForced(about[0] ?? '', entry.interlock, page.config.site) : operation,
+    entry.interlock
+      ? describeForced(about[0] ?? '', entry.after, entry.interlock, page.config.site)
+      : operation,
   );
   const isRun = $derived(!isNote && isRunSwitch(about[0] ?? '', page.config.site));
   /** What happened matters more than why, and these entries may have no reason. */

@@ -14,13 +14,16 @@
     on?: string | readonly string[] | undefined;
     /** What it acts on, if the button can stay in its place while that changes. */
     target?: string;
+    /** Set if it appears by itself, where another control may have been. */
+    appears?: boolean;
     disabled?: boolean;
     primary?: boolean;
     title?: string;
     onclick: () => unknown;
     children: Snippet;
   }
-  let { page, call, on, target, disabled, primary, title, onclick, children }: Props = $props();
+  let { page, call, on, target, appears, disabled, primary, title, onclick, children }: Props =
+    $props();
 
   /** A user cannot abort a click within this time, in ms. */
   const REACTION_MS = 500;
@@ -29,7 +32,7 @@
 
   const current = $derived(target);
   /** The target that the user has had time to see. */
-  let seen = $state(untrack(() => target));
+  let seen = $state(untrack(() => (appears ? undefined : target)));
   $effect(() => {
     const next = current;
     return next === untrack(() => seen)

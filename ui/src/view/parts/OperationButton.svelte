@@ -4,7 +4,10 @@
   import { NOT_SENT } from '../../command/submit';
   import GuardedButton from './GuardedButton.svelte';
 
-  interface Props extends Pick<ComponentProps<typeof GuardedButton>, 'page' | 'call' | 'on'> {
+  interface Props extends Pick<
+    ComponentProps<typeof GuardedButton>,
+    'page' | 'call' | 'on' | 'appears'
+  > {
     /** The action and its target. Buttons with the same name share one operation. */
     name: string;
     /** Sends the request with the given id. */
@@ -22,6 +25,7 @@
     page,
     call,
     on,
+    appears = false,
     name,
     send,
     ondone,
@@ -51,6 +55,7 @@
   {call}
   {on}
   {primary}
+  {appears}
   target={name}
   disabled={isDisabled}
   onclick={run}

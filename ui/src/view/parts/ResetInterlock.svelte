@@ -16,6 +16,7 @@
     on={status.tags}
     name="reset {interlock}"
     primary
+    appears
     send={(id) =>
       page.client.operations.resetInterlock({ id, interlock, actor: page.operator.actor })}
     >Reset</OperationButton

@@ -1,9 +1,10 @@
 // The trip of one interlock, with the live values of its inputs and outputs. It is updated for the
 // lifetime of the component that created it.
 
-import { describeTrip } from '../../format/trip';
+import { describeTrip, witnessesOf } from '../../format/trip';
 import type { AppState } from '../../state/page.svelte';
 import { Query } from '../../state/query.svelte';
+import { trustNow } from '../tags/reading';
 
 /** Refresh interval, in ms. Trips and recoveries are pushed at once. */
 const EVERY_MS = 5_000;
@@ -16,9 +17,10 @@ export class LiveTrip {
   private readonly name = $derived.by(() =>
     this.page.replayMs === undefined && !this.page.access.isRemote ? this.interlock() : '',
   );
-  private readonly tagList = $derived.by(() =>
-    [...(this.status?.tags ?? []), ...(this.status?.inputs ?? [])].join(),
-  );
+  private readonly tagList = $derived.by(() => {
+    const { tags = [], inputs = [] } = this.status ?? {};
+    return [...tags.flatMap((tag) => witnessesOf(tag, this.page.config.site)), ...inputs].join();
+  });
 
   /** Undefined while it is unknown, and once the trip has ended. */
   readonly status = $derived.by(() => {
@@ -28,10 +30,14 @@ export class LiveTrip {
   });
   readonly text = $derived.by(() => {
     const { site, tags, config } = this.page;
-    void [site.ms, tags.snapshots];
-    return (
-      this.status && describeTrip(this.status, config.site, (tag) => tags.store.goodValueOf(tag))
-    );
+    void tags.snapshots;
+    const nowMs = site.ms;
+    const valueOf = (tag: string) => {
+      const id = tags.store.idOf(tag);
+      const isFresh = id !== undefined && trustNow(tags.store, id, nowMs).trust === 'good';
+      return isFresh ? tags.store.goodValueOf(tag) : undefined;
+    };
+    return this.status && describeTrip(this.status, config.site, valueOf);
   });
 
   /** `interlock` returns an empty string if there is no trip to follow. */

@@ -25,21 +25,23 @@
   const tag = $derived(reading.tag);
   // svelte-ignore state_referenced_locally (`page` never changes)
   const live = new LiveTag(page, () => tag);
+  const interlockReasons = $derived(
+    reasons.filter(({ about, weight }) => about === 'interlock' && weight !== 'tells'),
+  );
   /** The interlocks whose trip blocks this tag. */
   const trips = $derived(
     page.alarms.all
       .filter(({ active, tags }) => active && tags.includes(tag))
       .map(trippedInterlockOf)
-      .filter(() =>
-        reasons.some(({ about, weight }) => about === 'interlock' && weight !== 'tells'),
-      )
-      .filter(Boolean),
+      .filter((name) => name && interlockReasons.length > 0),
   );
   /**
-   * The other reasons. Holds are covered by the tag's notices, and control locks by `Control`.
+   * The other reasons. Holds are covered by the tag's notices, and control locks by `Control`. A
+   * reason does not name its interlock, so those of interlocks are covered only all together.
    */
   const blockers = $derived.by(() => {
-    const covered = ['hold', 'control', 'tag', ...(trips.length > 0 ? ['interlock'] : [])];
+    const areAllTrips = trips.length >= interlockReasons.length;
+    const covered = ['hold', 'control', 'tag', ...(areAllTrips ? ['interlock'] : [])];
     return reasons.filter(({ weight, about }) => weight !== 'tells' && !covered.includes(about));
   });
   const isControlled = $derived(reasons.some(({ about }) => about === 'control'));
