@@ -187,12 +187,16 @@ impl Dashboard {
         };
 
         // A script gets both of the test command's times, and a person only the one in the summary.
-        if self.is_interactive {
-            self.report(&format!("a test command was written to {}", outage.tag))?;
-        } else {
+        if !self.is_interactive {
             self.report(&outage.to_string())?;
+            return self.report(&outage.summary);
         }
-        self.report(&outage.summary)
+
+        // Two lines fit into 80 columns.
+        let summary = format!("{} A test command was written.", outage.summary);
+        let (takeover, commands) = summary.split_once(". ").unwrap_or((&summary, ""));
+        self.report(&format!("{takeover}."))?;
+        self.report(commands)
     }
 
     /// Executes a request of the web UI.
