@@ -168,7 +168,8 @@ def _noticed(truth: Truth, output: Output, act: Act) -> float:
 
         distance = distance_to(output.before(poll).level, course)
         # Without `done`, equipment that lags behind its ramp shows a hold only by standing still.
-        comes_closer = distance < distance_to(output.before(previous).level, course)
+        earlier = [output.before(time).level for time in (act.time, previous)]
+        comes_closer = all(distance < distance_to(level, course) for level in earlier)
         if distance > margin and ("done" in output.keys or not comes_closer):
             return following
 
