@@ -59,6 +59,29 @@ test('in a flood of 200, the matrix filters quickly and no hidden alarm is ackno
   await expect.poll(acknowledgedAlarms).toHaveLength(inView);
 });
 
+test('a search narrows the list, and all cleared alarms are acknowledged at once', async ({
+  lab,
+}) => {
+  const unacknowledged = async () => {
+    const { alarms = [] } = await getJson<{ alarms?: { alarm: string; acknowledged?: boolean }[] }>(
+      '/api/v1/alarms',
+    );
+    return alarms.filter(({ acknowledged }) => !acknowledged).map(({ alarm }) => alarm);
+  };
+  await inject('raise', BOTTLE);
+  await lab.open(nodeUrls()[0] as string, 'alarms');
+  const search = lab.page.getByLabel('Search the alarms');
+  await search.fill('ARGON gas-1');
+  await expect(lab.page.locator('tr[data-alarm]')).toHaveText([/Argon bottle is low/]);
+
+  // The alarms of the flood above have cleared, and most of them are not acknowledged.
+  await search.clear();
+  expect((await unacknowledged()).length).toBeGreaterThan(100);
+  await lab.page.getByRole('button', { name: 'Acknowledge all cleared' }).click();
+  const ofDevices = async () => (await unacknowledged()).filter((id) => !id.startsWith('system/'));
+  await expect.poll(ofDevices).toEqual([BOTTLE]);
+});
+
 test('the performance metrics of a day match its journal', async ({ lab }) => {
   interface Entry {
     alarm: string;

@@ -94,6 +94,7 @@ test('the page merges notes, reasons and comments, and searches, exports and sho
   await lab.page.getByLabel('Search the logbook').fill('COOLDOWN');
   await expect(entries(lab)).toHaveText([/cable moved/, /cooldown 42/, /cooldown planned/]);
   expect(await violations(lab)).toEqual([]);
+  await button(lab, 'Filter and export').click();
   const rows = (await lab.saved('CSV')).trim().split('\n');
   expect(rows.map((row) => row.split(',')[9])).toEqual([
     'text',

@@ -172,7 +172,7 @@ test('an interlock refuses a typed value, and then blocks before the user types'
   await inject('trip', 'laser_water');
   try {
     await expect(card.getByTestId('obstacle')).toContainText(
-      /LAB7201 .*its requirement is not met: \S.*Restore its required condition/s,
+      /Power of laser-1 set to 0.* W\. The interlock “The laser is cooled” has tripped\. Chiller is \d.* °C now\./s,
     );
     await keyboard.press('Control+Enter');
     await expect(card.getByTestId('progress')).toContainText(

@@ -2,8 +2,9 @@
 // `make pictures`, and look at the results.
 
 import { chromium } from '@playwright/test';
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -18,17 +19,21 @@ const BASE_PORT = '9600';
 const SETTLE_MS = 5_000;
 /** The chiller needs about a minute to warm its water to the alarm's limit. */
 const WARM_UP_MS_MAX = 180_000;
+/** The length of the animation before the power is cut. */
+const BEFORE_FAILOVER_MS = 2_500;
+/** The manual's tools include Pillow. */
+const PYTHON = fileURLToPath(new URL('../../target/manual-tools/bin/python', import.meta.url));
 const USER = 'ann';
 const CHILLER = 'cryo/chiller-1';
 const SETPOINT = `${CHILLER}/temperature_setpoint`;
 const ALARM = `${CHILLER}/outlet_temperature/warm`;
 
 const button = (page, name) => page.getByRole('button', { name, exact: true });
+const pathOf = (name) => fileURLToPath(new URL(`../../docs/images/${name}.webp`, import.meta.url));
 
 /** Saves the page as WebP, which takes a third of the space of PNG. */
 async function save(page, name) {
-  const path = fileURLToPath(new URL(`../../docs/images/${name}.webp`, import.meta.url));
-  await page.screenshot({ path, type: 'webp', quality: 75 });
+  await page.screenshot({ path: pathOf(name), type: 'webp', quality: 75 });
 }
 
 /** Waits until the demo prints the address of its first node. */
@@ -154,39 +159,41 @@ async function showRuns(lab) {
   for (const id of [4, 3, 2]) await lab.post('runs/stop', { actor: USER, id });
 }
 
-/**
- * Runs in the page. Replaces it with a static copy once the pumps are hatched, because a screenshot
- * can take longer than the takeover.
- */
-function freezeIfHatched() {
-  if (!document.querySelector('[data-symbol=pump] pattern')) return false;
-  const copy = document.body.cloneNode(true);
-  const plots = document.querySelectorAll('canvas');
-  copy
-    .querySelectorAll('canvas')
-    .forEach((canvas, index) => canvas.getContext('2d').drawImage(plots[index], 0, 0));
-  document.body.replaceWith(copy);
-  return true;
+/** Records what a page shows during `act`, and saves it as an animated WebP file. */
+async function animate(page, name, act) {
+  const frames = await mkdtemp(join(tmpdir(), 'labkeeper-frames-'));
+  const session = await page.context().newCDPSession(page);
+  // Each file is named after its time in ms, so that the animation has the real speed.
+  session.on('Page.screencastFrame', ({ data, metadata, sessionId }) => {
+    writeFileSync(join(frames, `${Math.round(metadata.timestamp * 1000)}.png`), data, 'base64');
+    session.send('Page.screencastFrameAck', { sessionId }).catch(() => {});
+  });
+
+  await session.send('Page.startScreencast', { format: 'png', maxWidth: 1280 });
+  await act();
+  await session.detach();
+
+  const script = fileURLToPath(new URL('../../scripts/manual/animate.py', import.meta.url));
+  execFileSync(PYTHON, [script, frames, pathOf(name)], { stdio: 'inherit' });
+  await rm(frames, { recursive: true });
 }
 
 async function showFailover(lab) {
-  // lab-c owns the vacuum stand. As the leader, its death shows both an election and a takeover.
-  await lab.post('cluster/transfer-leader', { node: 'lab-c' });
-  const page = await lab.open('', 912);
-  await page.getByTestId('link').filter({ hasText: 'lab-c leads' }).waitFor();
-  await page.reload();
+  const page = await lab.open('', 720);
+  const furnaceNode = page.getByRole('listitem', { name: 'lab-b' });
   await button(page, 'Gate: open').waitFor();
+  await button(furnaceNode, 'Cut the power').hover();
   await page.waitForTimeout(SETTLE_MS);
-  // The button "Kill the leader" sends the same request.
-  const { demonstration } = await (await fetch(`${lab.address}/api/v1/cluster`)).json();
-  const outage = page.request.post(`${demonstration}/kill-leader`, {
-    headers: { origin: lab.address },
-    timeout: 0,
-    failOnStatusCode: true,
+
+  await animate(page, 'failover', async () => {
+    await page.waitForTimeout(BEFORE_FAILOVER_MS);
+    await button(furnaceNode, 'Cut the power').click();
+    await page.getByText('No command was lost.').waitFor();
+    await page.waitForTimeout(SETTLE_MS);
   });
-  await page.waitForFunction(freezeIfHatched, undefined, { polling: 20 });
-  await save(page, 'failover');
-  await outage;
+
+  await button(furnaceNode, 'Switch on').click();
+  await button(furnaceNode, 'Cut the power').waitFor();
   await page.close();
   await lab.picture('cluster', 'cluster', 780, (page) => page.getByText('lab-c').first().waitFor());
 }

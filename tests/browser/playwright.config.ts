@@ -20,6 +20,7 @@ const WITH_USERS = readdirSync(new URL('sites', import.meta.url)).map((file) =>
 const REAL_NODES_ONLY = [
   'budgets.spec.ts',
   'closed.spec.ts',
+  'demo.spec.ts',
   'members.spec.ts',
   'screens.spec.ts',
   ...WITH_USERS,

@@ -137,7 +137,7 @@ test('a screen with two plots and a valve is built, arranged, saved and operated
   await expect(state).toHaveText(/^(on|off)$/);
   const wanted = (await state.textContent()) === 'on' ? 'Turn off' : 'Turn on';
   await button(card(page, valve), wanted).click();
-  await button(card(page, valve), /^Confirm/).click();
+  await card(page, valve).getByTestId('confirm').click();
   await expect(state).toHaveText(wanted.replace('Turn ', ''));
   await card(page, valve).getByRole('link', { name: valve }).click();
   await expect(lab.panel).toContainText('vacuum/stand-1/gate_valve_open');
@@ -389,7 +389,7 @@ test('a valve is drawn with its pipe, and operated from the drawing', async ({ l
   const wasOpen = (await valve.getAttribute('aria-label'))?.endsWith(': open');
   await valve.click();
   await button(lab.panel, wasOpen ? 'Turn off' : 'Turn on').click();
-  await button(lab.panel, /^Confirm/).click();
+  await lab.panel.getByTestId('confirm').click();
   await expect(valve).toHaveAccessibleName(`Gate valve open: ${wasOpen ? 'closed' : 'open'}`);
   await expect(page.locator('[data-symbol=valve]')).toHaveAttribute(
     'data-state',

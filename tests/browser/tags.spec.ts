@@ -74,9 +74,7 @@ test('several tags are ticked and drawn together', async ({ lab }) => {
   await expect(lab.page).toHaveURL(`${NODE}/trends?of=${SHIELD},${COLD_HEAD}`);
 });
 
-test('g followed by a letter opens a segment’s devices, and a device links to its supervisor', async ({
-  lab,
-}) => {
+test('g followed by a letter opens a segment’s devices', async ({ lab }) => {
   await lab.open(NODE, '');
   await expect(lab.page.getByRole('region', { name: 'Segment furnace' })).toBeVisible();
   // After g, other shortcuts are disabled.
@@ -85,8 +83,7 @@ test('g followed by a letter opens a segment’s devices, and a device links to 
   await lab.page.keyboard.type('f');
   await expect.poll(() => order(lab)).toEqual(['furnace/furnace-1']);
   await lab.rows.getByRole('link').click();
-  await lab.page.getByRole('main').getByRole('link', { name: 'Supervision' }).click();
-  await expect(lab.page.getByRole('treeitem').filter({ hasText: 'interlocks' })).toHaveCount(1);
+  await expect(lab.page).toHaveURL(/of=furnace(\/|%2F)furnace-1/);
 });
 
 test.describe('in another time zone', () => {

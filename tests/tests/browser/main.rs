@@ -2,6 +2,7 @@
 //! the browser. This program starts the cluster and injects the faults that the specs request.
 
 mod control_server;
+mod demo;
 mod lab;
 mod site_with_users;
 
@@ -22,6 +23,7 @@ use tokio::task::JoinSet;
 const MEMBERS_SPEC: &str = "members";
 const AUTH_SPEC: &str = "closed";
 const BUDGETS_SPEC: &str = "budgets";
+const DEMO_SPEC: &str = "demo";
 /// Spec files that neither kill nor freeze a node, and so get the long lease.
 const SPECS_WITHOUT_NODE_FAULTS: [&str; 10] = [
     "alarms", "colours", "flood", "live", "look", "page", "past", "setpoint", "tags", "trends",
@@ -56,7 +58,7 @@ fn specs() -> anyhow::Result<BTreeSet<String>> {
         );
     }
     ensure!(
-        [MEMBERS_SPEC, AUTH_SPEC, BUDGETS_SPEC]
+        [MEMBERS_SPEC, AUTH_SPEC, BUDGETS_SPEC, DEMO_SPEC]
             .iter()
             .all(|spec| specs.contains(*spec)),
         "a spec file is missing: {specs:?}"
@@ -82,6 +84,7 @@ async fn run(spec: &str) -> anyhow::Result<()> {
         AUTH_SPEC => login_and_read_only_view_work_with_authentication().await,
         MEMBERS_SPEC => web_ui_follows_node_upgrades_additions_and_removals().await,
         BUDGETS_SPEC => web_ui_stays_within_its_performance_budgets().await,
+        DEMO_SPEC => demo::run(DEMO_SPEC).await,
         _ if site_with_users::file_of(spec).exists() => site_with_users::run(spec).await,
         _ => run_spec_in_new_lab(spec).await,
     }
