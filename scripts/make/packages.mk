@@ -43,7 +43,7 @@ ui-shots: ui ## take screenshots of every page at 360, 800 and 1280 px, light an
 	@$(STEP) "browser" tests/browser/setup.sh
 	@$(STEP) "screenshots" npm --prefix tests/browser run shots
 
-pictures: ui python-package ## retake the pictures of the README and the manual from the demo, into docs/images
+pictures: ui python-package docs-tools ## retake the pictures and the animation of the README and the manual from the demo, into docs/images
 	@$(STEP) "build the node" cargo build
 	@$(STEP) "browser" tests/browser/setup.sh
 	@$(STEP) "pictures" env LABKEEPER_PYTHON="$(CURDIR)/python/.venv/bin/python" node tests/browser/pictures.mjs target/debug/labkeeper
