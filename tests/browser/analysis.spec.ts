@@ -124,6 +124,7 @@ test('the logbook filters by day, and shows each restore as one entry with the r
   expect(await violations(lab)).toEqual([]);
 
   const day = (ms: number) => iso(ms).slice(0, 10);
+  await button(lab, 'Filter and export').click();
   await page.getByLabel('To', { exact: true }).fill(day(earlier));
   await expect(entries).toHaveText([/an old note/]);
   await page.getByLabel('From', { exact: true }).fill(day(earlier + DAY_MS));
