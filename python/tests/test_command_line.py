@@ -54,8 +54,13 @@ def test_short_forms(site, lab):
     assert site.json("status")["leader"] == site.json("cluster", "status")["leader"]
     assert site.json("audit")[0] == site.json("audit", "ls")[0]
     site.cli("history", LEVEL, "--from", "10m")
-    times = re.findall(r"T\d\d:\d\d:\d\d\.(\d+)Z", on_terminal(site, "audit")[1])
-    assert {len(fraction) for fraction in times} == {3}
+
+    # Only samples need fractions of a second.
+    fraction = r" \d\d:\d\d:\d\d(\.\d+)?\+00:00"
+    assert set(re.findall(fraction, on_terminal(site, "audit")[1])) == {""}
+    rows = on_terminal(site, "history", LEVEL, "--from", "10m")[1].splitlines()
+    samples = "".join(row for row in rows if "good" in row)
+    assert {len(each) for each in re.findall(fraction, samples)} == {len(".123")}
 
 
 def test_errors_name_the_nearest_tag_and_the_wrong_port(site, lab):
