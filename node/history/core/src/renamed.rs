@@ -18,6 +18,14 @@ impl QueryResult {
             .min()
     }
 
+    /// Returns the time of the first row from `from_ms` on.
+    pub fn first_row_from(&self, from_ms: i64) -> Option<i64> {
+        let first_of = |SampleRun { rows, .. }: &SampleRun| {
+            rows.time_ms.get(rows.first_row_from(from_ms)).copied()
+        };
+        self.runs.iter().filter_map(first_of).min()
+    }
+
     /// Returns the first time from `from_ms` on that has a row or lies in no gap.
     pub fn first_covered_ms(&self, mut from_ms: i64) -> i64 {
         for gap in &self.gaps {
@@ -48,13 +56,18 @@ impl QueryResult {
         }
 
         former.overlay(&self.part(&(from_ms..at_ms)), from_ms..at_ms);
-        for run in self.runs {
-            former.append_rows(run, at_ms..i64::MAX);
+        former.continue_with(self, [from_ms, at_ms, to_ms]);
+        former
+    }
+
+    /// Appends the rows and gaps that `later` has from `at_ms` on.
+    pub fn continue_with(&mut self, later: Self, [from_ms, at_ms, to_ms]: [i64; 3]) {
+        for run in later.runs {
+            self.append_rows(run, at_ms..i64::MAX);
         }
 
-        former.gaps = normalize_gaps(former.gaps, from_ms, at_ms);
-        former.gaps.extend(normalize_gaps(self.gaps, at_ms, to_ms));
-        former
+        self.gaps = normalize_gaps(std::mem::take(&mut self.gaps), from_ms, at_ms);
+        self.gaps.extend(normalize_gaps(later.gaps, at_ms, to_ms));
     }
 
     /// Removes the bad readings before `to_ms` that the imports under two names replace together.

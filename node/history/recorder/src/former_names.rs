@@ -55,7 +55,8 @@ impl SeriesReader<'_> {
     pub(crate) fn read_tag(&mut self, tag: &QueriedTag) -> Result<QueryResult, TooManyRows> {
         let query = self.query;
         let joined = query.join_names(tag, self.read(&tag.series)?)?;
-        let Some(since_ms) = joined.mixed_since_ms else {
+        let held_since_ms = query.held_since_ms(tag)?;
+        let Some(since_ms) = joined.mixed_since_ms.into_iter().chain(held_since_ms).min() else {
             return Ok(joined.result);
         };
 
@@ -102,14 +103,22 @@ impl SegmentQuery<'_> {
                 mixed_since_ms = mixed_since_ms.into_iter().chain(since_ms).min();
             }
 
-            next = name;
             next_start_ms = earlier.first_sample_ms();
+            let mut joint_ms = at_ms;
             if mixed_since_ms.is_some() {
-                let imported = self.read_name(Layers::Imported, name, from_ms..at_ms, remaining)?;
-                earlier.drop_bad_readings([&imported, &result], at_ms);
-            }
+                // The next name's imports may have replaced its first readings. Whether they may do
+                // so depends on the former name's readings, so both are judged together.
+                joint_ms = result.first_row_from(at_ms).unwrap_or(self.period.end);
+                let replaced =
+                    self.read_name(Layers::Recorded, next, at_ms..joint_ms, remaining)?;
+                earlier.continue_with(replaced, [from_ms, at_ms, joint_ms]);
 
-            let times_ms = [from_ms, at_ms, self.period.end];
+                let imported = self.read_name(Layers::Imported, name, from_ms..at_ms, remaining)?;
+                earlier.drop_bad_readings([&imported, &result], joint_ms);
+            }
+            next = name;
+
+            let times_ms = [from_ms, joint_ms, self.period.end];
             result = result.prepend_former(earlier, former.factor, times_ms, &tag.unit, &tag.kind);
         }
 
@@ -117,6 +126,43 @@ impl SegmentQuery<'_> {
             result,
             mixed_since_ms,
         })
+    }
+
+    /// Returns the time from which all names are needed, if an import reaches from the time of a
+    /// former name to the start of the period. The former name's readings may have ended its value.
+    fn held_since_ms(&self, tag: &QueriedTag) -> Result<Option<i64>, TooManyRows> {
+        let from_ms = self.period.start;
+        let exact = self.options.without_downsampling();
+        let first_ms = |layers: Layers, name: Name<'_>, period: Range<i64>| {
+            let result = self.read_name(layers, name, period, exact)?;
+            Ok(result.first_sample_ms())
+        };
+
+        let mut names: Vec<Name<'_>> = vec![(&tag.series, self.context)];
+        for former in &tag.former_names {
+            names.push((&former.series, &former.context));
+        }
+
+        let mut needed_ms = vec![];
+        for (index, &later) in names[..names.len() - 1].iter().enumerate() {
+            if !self.may_have_imports(later, from_ms + 1) {
+                continue;
+            }
+            let Some(held_ms) = first_ms(Layers::Imported, later, from_ms..from_ms + 1)? else {
+                continue;
+            };
+            let is_after_rename =
+                first_ms(Layers::Recorded, later, held_ms..held_ms + 1)?.is_some();
+            if held_ms >= from_ms || is_after_rename {
+                continue;
+            }
+
+            for &former in &names[index + 1..] {
+                let reading_ms = first_ms(Layers::Both, former, held_ms..from_ms)?;
+                needed_ms.extend(reading_ms.map(|reading_ms| reading_ms.min(held_ms)));
+            }
+        }
+        Ok(needed_ms.into_iter().min())
     }
 
     fn read_name(

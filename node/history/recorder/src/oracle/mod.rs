@@ -16,7 +16,9 @@ use rand::{RngExt as _, SeedableRng as _};
 /// therefore find more faults than more questions in each.
 const QUESTIONS_PER_EVENT: f64 = 0.3;
 /// Each of these has found a fault.
-const SEEDS: [u64; 10] = [9, 119, 163, 287, 556, 2236, 3135, 3177, 10_428, 10_652];
+const SEEDS: [u64; 11] = [
+    9, 119, 163, 287, 556, 2236, 3135, 3177, 10_428, 10_652, 30_017,
+];
 
 #[test]
 fn answers_agree_with_the_reference() {
