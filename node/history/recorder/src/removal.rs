@@ -298,7 +298,12 @@ impl Planner<'_> {
             let recorded = self.read_expired(&period.tag, &time)?;
             corrections.for_each(|chunk| effect.find_corrections(chunk, &recorded, &time));
         }
-        effect.count_rows(&resolve(parts, &time), &time);
+
+        // Resolved together, they would have an extra row for the value that holds from a rollup.
+        let (rollups, samples) = parts.into_iter().partition(|part| part.is_hourly);
+        for parts in [rollups, samples] {
+            effect.count_rows(&resolve(parts, &time), &time);
+        }
         Ok(())
     }
 }

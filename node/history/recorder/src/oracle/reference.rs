@@ -14,6 +14,8 @@ pub(super) struct Reference {
     pub(super) recorded_slots: BTreeSet<i64>,
     pub(super) imported: BTreeMap<i64, Reading>,
     pub(super) imported_slots: BTreeSet<i64>,
+    /// The slots with a sample, and the slots that are covered, of the imports under each name.
+    by_name: BTreeMap<&'static str, [BTreeSet<i64>; 2]>,
     /// The slot of the last imported sample under each name, unless the node has restarted since.
     pub(super) last_import: BTreeMap<&'static str, i64>,
     /// The last sample that was ever stored for each slot. A sink keeps these.
@@ -31,26 +33,39 @@ pub(super) struct Slot {
 
 impl Reference {
     pub(super) fn import(&mut self, name: &'static str, slot: i64, reading: Reading, hold: i64) {
+        let [samples, covered] = self.by_name.entry(name).or_default();
+        samples.insert(slot);
+
         if let Some(last) = self
             .last_import
             .insert(name, slot)
             .filter(|last| slot - last <= hold)
         {
+            covered.extend(last..slot);
             self.imported_slots.extend(last..slot);
         }
         self.imported.insert(slot, reading);
         self.sent.insert(slot, reading);
     }
 
-    /// Takes back imports. Returns the number of their samples.
-    pub(super) fn remove(&mut self, mut period: Range<i64>) -> usize {
-        while self.imported_slots.contains(&period.end) && !self.imported.contains_key(&period.end)
-        {
-            period.end += 1;
+    /// Takes back imports, each until the next sample under its name. Returns the number of samples.
+    pub(super) fn remove(&mut self, period: Range<i64>) -> usize {
+        self.imported_slots.clear();
+        let mut count = 0;
+
+        for [samples, covered] in self.by_name.values_mut() {
+            let mut end = period.end;
+            while covered.contains(&end) && !samples.contains(&end) {
+                end += 1;
+            }
+
+            covered.retain(|slot| !(period.start..end).contains(slot));
+            count += samples.extract_if(period.clone(), |_| true).count();
+            self.imported_slots.extend(covered.iter());
         }
 
-        self.imported_slots.retain(|slot| !period.contains(slot));
-        self.imported.extract_if(period, |_, _| true).count()
+        self.imported.retain(|slot, _| !period.contains(slot));
+        count
     }
 
     /// Returns the slots of a period. No sample may be earlier.
