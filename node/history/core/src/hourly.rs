@@ -1,8 +1,8 @@
 //! Builds hourly rollups from a resolved history, and continues them into the samples that follow.
 //!
 //! Recorded and imported rollups are stored apart. Both summarize the resolved history, but each
-//! moment belongs to only one chunk: to a recorded one if there is any, and else to the latest
-//! import. The rollups of one hour can therefore be added.
+//! moment belongs to only one chunk: to a recorded one if that has no loss there, and else to the
+//! latest import. The rollups of one hour can therefore be added.
 //!
 //! ```text
 //!   recorded chunks    [────────────]        [────────]
@@ -10,7 +10,7 @@
 //!   rollups            [ recorded   ][import][recorded]
 //! ```
 
-use crate::files::day_of;
+use crate::files::{DAY_MS, day_of};
 use crate::gap::Gap;
 use crate::query::{ChunkInfo, QueryResult, SampleRun, TagPart};
 use crate::rows::Rows;
@@ -22,6 +22,38 @@ use std::ops::Range;
 
 /// A day's first chunk can start this long before its midnight.
 const BEFORE_MIDNIGHT_MS_MAX: i64 = 1_000;
+
+/// What a chunk has for a moment. The moment belongs to the chunk with the highest claim.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Claim {
+    /// A recorded chunk has a gap. An import that fills it must stay removable.
+    Loss,
+    Import,
+    Recording,
+}
+
+/// Returns the parts of a recorded chunk's period that lie outside its losses.
+fn without_losses(
+    part: &TagPart<'_>,
+    chunk: &ChunkInfo<'_>,
+    period: Range<i64>,
+) -> Vec<Range<i64>> {
+    let has_no_row = |loss: &Range<i64>| {
+        let mut pieces = part.pieces.iter();
+        pieces.all(|piece| piece.rows.within(loss).is_empty())
+    };
+    let mut losses: Vec<Range<i64>> = chunk.pauses().filter(has_no_row).collect();
+    losses.sort_by_key(|loss| loss.start);
+    losses.push(period.end..period.end);
+
+    let mut periods = vec![];
+    let mut from_ms = period.start;
+    for loss in losses {
+        periods.push(from_ms..loss.start.min(period.end));
+        from_ms = from_ms.max(loss.end);
+    }
+    periods
+}
 
 /// Returns the parts of a file's period that belong to no chunk of another file. `parts` has all
 /// chunks of that period.
@@ -43,7 +75,6 @@ pub fn own_periods(
 
         for chunk in part.chunks.iter().filter(|chunk| chunk.is_recorded) {
             let span = chunk.span;
-            let rank = (!span.is_imported(), span.key(), is_own(span));
 
             // A chunk's start is the last millisecond of the previous one, unless an import begins
             // there.
@@ -56,8 +87,20 @@ pub fn own_periods(
                 span.is_imported() || starts_ms.contains(&chunk.to_ms) || has_row_at(chunk.to_ms);
             let to_ms = (chunk.to_ms + i64::from(has_last_ms)).min(period.end);
 
-            if from_ms < to_ms {
-                changes.extend([(from_ms, Some(rank)), (to_ms, Some(rank))]);
+            let mut add = |claim: Claim, claimed: Range<i64>| {
+                let rank = Some((claim, span.key(), is_own(span)));
+                if !claimed.is_empty() {
+                    changes.extend([(claimed.start, rank), (claimed.end, rank)]);
+                }
+            };
+            if span.is_imported() {
+                add(Claim::Import, from_ms..to_ms);
+                continue;
+            }
+
+            add(Claim::Loss, from_ms..to_ms);
+            for recorded in without_losses(part, chunk, from_ms..to_ms) {
+                add(Claim::Recording, recorded);
             }
         }
     }
@@ -133,10 +176,12 @@ pub fn has_outdated_rollups<'p>(parts: impl Iterator<Item = &'p TagPart<'p>>, to
 impl QueryResult {
     /// Returns the hourly rollups of these periods, which must be sorted.
     pub fn hourly_rollups(&self, periods: &[Range<i64>]) -> Vec<SampleRun> {
+        let periods = self.split_last_steps(periods);
+
         let mut runs = vec![];
         for run in &self.runs {
             let mut rows = Rows::default();
-            for period in periods {
+            for period in &periods {
                 let from_ms = period.start.max(run.rows.time_range().start);
                 let to_ms = self.end_of_run(run, period.end);
                 if from_ms < to_ms {
@@ -154,6 +199,24 @@ impl QueryResult {
             }
         }
         runs
+    }
+
+    /// Splits a period that lasts until midnight, after the last gap of its last hour. An import may
+    /// fill that gap later, and the day's last row must still be the one that holds at midnight.
+    fn split_last_steps(&self, periods: &[Range<i64>]) -> Vec<Range<i64>> {
+        let mut parts = vec![];
+        for period in periods {
+            let midnight_ms = day_of(period.end + BEFORE_MIDNIGHT_MS_MAX) * DAY_MS;
+            let last_hour = period.start.max(midnight_ms - HOUR_MS) + 1..period.end;
+            let is_at_midnight = period.end <= midnight_ms + 1;
+
+            let mut ends_ms = self.gaps.iter().map(|gap| gap.to_ms);
+            match ends_ms.rfind(|end_ms| is_at_midnight && last_hour.contains(end_ms)) {
+                Some(end_ms) => parts.extend([period.start..end_ms, end_ms..period.end]),
+                None => parts.push(period.clone()),
+            }
+        }
+        parts
     }
 }
 
@@ -260,9 +323,17 @@ pub(crate) fn continue_rollups(
         } else {
             chunks(true).map(|chunk| chunk.to_ms + 1).max() == Some(start_ms)
         };
+
+        // A rollup without its last value does not tell whether that was before a gap.
+        let has_last = rows.rollups[&row].last.is_some();
+        let since_ms = if has_last {
+            start_ms
+        } else {
+            rows.time_ms[row]
+        };
         let is_in_gap = gaps
             .iter()
-            .any(|gap| (gap.from_ms..gap.to_ms).contains(&start_ms));
+            .any(|gap| gap.from_ms <= start_ms && since_ms < gap.to_ms);
         if let Some(value) = rows
             .value_after_rollup(row)
             .filter(|_| is_at_end && !is_in_gap)
