@@ -147,7 +147,11 @@ fn doubt_outdated_rollups(
 fn overlapping_hours(chunk: &ChunkInfo<'_>, gaps: &GapSet) -> Vec<i64> {
     // A chunk includes its last millisecond, so a gap starts after it. Its start can be the end of
     // the previous chunk, unless it has only that one sample.
-    let period = (chunk.from_ms + 1).min(chunk.to_ms)..chunk.to_ms + 1;
+    let from_ms = (chunk.from_ms + 1).min(chunk.to_ms);
+    // The next day's chunk starts in the last millisecond of this day, and may have filled it.
+    let is_cut = from_ms < chunk.to_ms && day_of(chunk.to_ms) < day_of(chunk.to_ms + 1);
+    let period = from_ms..chunk.to_ms + i64::from(!is_cut);
+
     let without_data = gaps.periods_within(period.clone());
     let without_data = without_data.iter().map(|gap| gap.start + 1..gap.end);
     hours_outside_gaps(period, without_data.chain(chunk.pauses()))
@@ -283,9 +287,10 @@ pub(crate) fn drop_bad_readings(imported: &[TagPart<'_>], recorded: &mut [Sample
         let all = std::mem::take(&mut run.rows);
         for (row, &time_ms) in all.time_ms.iter().enumerate() {
             let earlier = &imported_ms[..imported_ms.partition_point(|other| *other <= time_ms)];
+            // A row at the time of an imported sample is that sample, or will be replaced by it.
             let ends_imported_value = is_bad_sample(&all, row)
                 && earlier.last().is_some_and(|&since_ms| {
-                    since_ms >= last_kept_ms
+                    (last_kept_ms..time_ms).contains(&since_ms)
                         && not_imported.within(since_ms..time_ms + 1).next().is_none()
                 });
 

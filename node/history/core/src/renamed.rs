@@ -70,9 +70,13 @@ impl QueryResult {
         self.gaps.extend(normalize_gaps(later.gaps, at_ms, to_ms));
     }
 
-    /// Removes the bad readings before `to_ms` that the imports under two names replace together.
-    pub fn drop_bad_readings(&mut self, imports: [&Self; 2], to_ms: i64) {
-        let spans = imports.map(|imported| imported.span_until(to_ms));
+    /// Removes the bad readings of a period that the imports under two names replace together.
+    pub fn drop_bad_readings(&mut self, imports: [&Self; 2], period: Range<i64>) {
+        // An import also covers the time before its first row if its earlier samples have expired.
+        let spans = imports.map(|imported| ChunkSpan {
+            from_ms: imported.first_covered_ms(period.start).min(period.end),
+            ..imported.span_until(period.end)
+        });
         let parts = [0, 1].map(|index| imports[index].as_import(&spans[index]));
         overlay::drop_bad_readings(&parts, &mut self.runs);
     }
@@ -122,6 +126,13 @@ impl QueryResult {
     fn overlay(&mut self, imported: &Self, period: Range<i64>) {
         if imported.runs.is_empty() {
             return;
+        }
+
+        // A gap at the start of the period was cut there, and follows no reading.
+        if let Some(gap) = self.gaps.first_mut()
+            && gap.from_ms <= period.start
+        {
+            gap.from_ms = i64::MIN;
         }
 
         // This name has nothing after the period that the import could overlap.

@@ -114,7 +114,7 @@ impl SegmentQuery<'_> {
                 earlier.continue_with(replaced, [from_ms, at_ms, joint_ms]);
 
                 let imported = self.read_name(Layers::Imported, name, from_ms..at_ms, remaining)?;
-                earlier.drop_bad_readings([&imported, &result], joint_ms);
+                earlier.drop_bad_readings([&imported, &result], from_ms..joint_ms);
             }
             next = name;
 
@@ -262,15 +262,18 @@ impl SegmentQuery<'_> {
             return Ok(None);
         }
 
-        let imported = self.read_name(Layers::Imported, later, start_ms..at_ms, exact)?;
-        let Some(first_ms) = imported.first_sample_ms() else {
-            return Ok(None);
-        };
-
         // Whether a bad reading counts depends on all samples since the last imported one.
         let own = self.read_name(Layers::Imported, former, start_ms..start_ms + 1, exact)?;
-        let own_ms = own.first_sample_ms().unwrap_or(start_ms);
-        Ok(Some(first_ms.min(own_ms).min(start_ms).min(from_ms)))
+        let own_ms = match own.first_sample_ms() {
+            Some(sample_ms) => sample_ms.min(start_ms),
+            // The import covers the start, but its last sample has expired.
+            None if !own.is_gap(start_ms..start_ms + 1) => start_ms - DAY_MS,
+            None => start_ms,
+        };
+
+        let imported = self.read_name(Layers::Imported, later, own_ms..at_ms, exact)?;
+        let first_ms = imported.first_sample_ms();
+        Ok(first_ms.map(|first_ms| first_ms.min(own_ms).min(from_ms)))
     }
 }
 

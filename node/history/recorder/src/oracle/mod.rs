@@ -16,8 +16,9 @@ use rand::{RngExt as _, SeedableRng as _};
 /// therefore find more faults than more questions in each.
 const QUESTIONS_PER_EVENT: f64 = 0.3;
 /// Each of these has found a fault.
-const SEEDS: [u64; 11] = [
-    9, 119, 163, 287, 556, 2236, 3135, 3177, 10_428, 10_652, 30_017,
+const SEEDS: [u64; 20] = [
+    9, 119, 163, 287, 556, 2236, 3135, 3177, 10_428, 10_652, 30_017, 40_838, 41_152, 42_038,
+    42_043, 43_011, 44_245, 44_400, 44_607, 45_035,
 ];
 
 #[test]
@@ -31,6 +32,9 @@ fn answers_agree_with_the_reference() {
 
 /// Returns the first wrong answer of a week, with the events before it.
 fn first_difference(seed: u64) -> Option<String> {
+    // The output of a failed test then also has the seed of a panic.
+    println!("drawing seed {seed}");
+
     let mut week = week::Week::new(StdRng::seed_from_u64(seed));
     while week.advance() {
         if !week.random.random_bool(QUESTIONS_PER_EVENT) {
