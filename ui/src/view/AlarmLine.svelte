@@ -47,14 +47,16 @@
       <Link
         {page}
         to={{ page: 'presets', subject: presetOfAlarm(alarm) ?? '', past: '' }}
-        class="button">Go</Link
+        class="button"
       >
+        Go
+      </Link>
     {:else if target === 'cluster'}
       <Link {page} to={{ page: 'cluster', past: '' }} class="button">Go</Link>
     {:else if target}
-      <Link {page} to={{ page: 'devices', subject: target.path, past: '' }} class="button"
-        >Go to {target.name}</Link
-      >
+      <Link {page} to={{ page: 'devices', subject: target.path, past: '' }} class="button">
+        Go to {target.name}
+      </Link>
     {/if}
   </footer>
 {/if}

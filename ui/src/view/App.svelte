@@ -96,14 +96,14 @@
 
 <!-- Re-create the UI for each user, so that one user's data is not shown to the next. -->
 {#key user}{#if !isLocked || user !== undefined}
-    <div class="frame" class:kiosk={isKiosk} class:lost={page.site.link.phase !== 'live'}>
+    <div class={['frame', { kiosk: isKiosk, lost: page.site.link.phase !== 'live' }]}>
       <TopBar {page} onoperator={() => userDialog?.open()} onreplay={() => replayDialog?.open()} />
       <div class="strips"><NoticeStrip {page} {replayMs} place="top" /></div>
       {#if !isKiosk}
         <Navigation {page} {sections} current={section} />
         {#if section && section.pages.length > 1}<SectionTabs {page} {section} {current} />{/if}
       {/if}
-      <main bind:this={main} class:past={replayMs !== undefined}>
+      <main bind:this={main} class={{ past: replayMs !== undefined }}>
         <h1 class="sr-only">{current.title}</h1>
         {#if replayMs === undefined || current.replay === 'own'}
           <current.default {page} />
@@ -111,8 +111,10 @@
           <p class="card">
             {current.title}: this page is not recorded. For operations up to that time, see the <Link
               {page}
-              to={{ page: 'audit' }}>audit</Link
-            >.
+              to={{ page: 'audit' }}
+            >
+              audit
+            </Link>.
           </p>
         {:else}
           {#key replayMs}
@@ -127,9 +129,10 @@
         {/if}
       </main>
       <div
-        class="status-bar"
-        class:operable={canOperate(page)}
-        class:reserved={hasAlarmLine && canOperate(page)}
+        class={[
+          'status-bar',
+          { operable: canOperate(page), reserved: hasAlarmLine && canOperate(page) },
+        ]}
       >
         <div class="notices">
           <NoticeStrip {page} {replayMs} place="bar" onlogin={() => (isLoginOpen = true)} />

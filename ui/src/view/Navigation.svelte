@@ -41,7 +41,7 @@
 
 <nav aria-label="Pages">
   {#each sections as section (section.title)}
-    {@const [first] = section.pages}
+    {const [first] = $derived(section.pages)}
     {#if section.startsGroup}<hr />{/if}
     <Link
       {page}
@@ -56,7 +56,11 @@
     {#if first.name === 'screens'}<ScreenLinks {page} shown={shownScreen} />{/if}
   {/each}
   {#if hasMore}
-    <button aria-expanded={isOpen} class:current={hiddenTitle} onclick={() => (isOpen = !isOpen)}>
+    <button
+      aria-expanded={isOpen}
+      class={{ current: hiddenTitle }}
+      onclick={() => (isOpen = !isOpen)}
+    >
       <Icon name="more" />{isOpen ? 'Less' : (hiddenTitle ?? 'More')}
     </button>
   {/if}

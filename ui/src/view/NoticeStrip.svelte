@@ -92,36 +92,39 @@
     aria-label="Full notices"
     title="Full notices"
     aria-expanded={isExpanded}
-    onclick={() => (isExpanded = !isExpanded)}>…</button
+    onclick={() => (isExpanded = !isExpanded)}
   >
+    …
+  </button>
 {/if}
 {#each notices as { kind, id, title, detail, link } (id)}
   <div
-    class="strip {kind}"
-    class:bar={place === 'bar'}
+    class={['strip', kind, { bar: place === 'bar' }]}
     role={kind === 'urgent' ? 'alert' : 'status'}
     data-testid="notice-{id}"
   >
-    <span class="mark" aria-hidden="true"
-      >{kind === 'urgent' ? '!' : kind === 'warning' ? '△' : id === 'past' ? '◷' : '↔'}</span
-    >
+    <span class="mark" aria-hidden="true">
+      {kind === 'urgent' ? '!' : kind === 'warning' ? '△' : id === 'past' ? '◷' : '↔'}
+    </span>
     <!-- svelte-ignore a11y_no_noninteractive_tabindex (the keyboard must be able to scroll a long text) -->
     <p tabindex={place === 'bar' ? 0 : undefined}>
       <b>{title}</b>
       {detail}
       {#if link}<a
           href={new URL(link.url, `${page.base}/`).href}
-          onclick={id === 'origin' ? openOnLeader : undefined}>{link.text}</a
-        >.{/if}
+          onclick={id === 'origin' ? openOnLeader : undefined}
+        >
+          {link.text}
+        </a>.{/if}
       {#if id === 'switched' && page.site.switches[0]}{describeRechecked(
           page.commands.flows.values(),
           page.site.switches[0],
         )}{/if}
     </p>
     {#if id === 'idle' || id === 'ending'}
-      <button onclick={id === 'idle' ? page.access.renew : onlogin}
-        >{id === 'idle' ? 'Stay logged in' : 'Log in again'}</button
-      >
+      <button onclick={id === 'idle' ? page.access.renew : onlogin}>
+        {id === 'idle' ? 'Stay logged in' : 'Log in again'}
+      </button>
     {:else if id === 'relay' || id === 'trust'}
       <button onclick={() => (dismissed = [...dismissed, id])}>Dismiss</button>
     {:else if id === 'switched'}
@@ -132,8 +135,10 @@
         <button
           title="A minute later"
           disabled={replayMs + MINUTE >= page.site.ms}
-          onclick={() => stepReplay(MINUTE)}>+1 min</button
+          onclick={() => stepReplay(MINUTE)}
         >
+          +1 min
+        </button>
         <button class="primary" onclick={() => page.address.go({ past: '' })}>Back to now</button>
       </span>
     {/if}

@@ -19,8 +19,10 @@
       to={{ page: name }}
       aria-current={name === current.name ? 'page' : undefined}
       aria-keyshortcuts={digit?.toString()}
-      title={digit === undefined ? undefined : `Shortcut: ${digit}`}>{title}</Link
+      title={digit === undefined ? undefined : `Shortcut: ${digit}`}
     >
+      {title}
+    </Link>
   {/each}
 </nav>
 

@@ -57,26 +57,27 @@
 </script>
 
 <header>
-  <svg class="logo" viewBox="0 0 16 16" aria-hidden="true"
-    ><rect width="16" height="16" rx="4" /><path d="M3 9h2l2-5 2 8 2-5h2" /></svg
-  >
+  <svg class="logo" viewBox="0 0 16 16" aria-hidden="true">
+    <rect width="16" height="16" rx="4" /><path d="M3 9h2l2-5 2 8 2-5h2" />
+  </svg>
   <b class="site">{page.site.cluster?.siteName || 'Labkeeper'}</b>
   {#if query.data === undefined}
     <span class="quiet">{query.error ? 'Alarms unknown' : ''}</span>
   {:else}
-    <span class="counts" class:old={query.error} role="group" aria-label="Alarms">
-      {#each annunciated as { priority, count } (priority)}<span
-          ><PriorityMark {priority} small />{count}</span
-        >{:else}<span class="none">No alarms</span>{/each}
+    <span class={['counts', { old: query.error }]} role="group" aria-label="Alarms">
+      {#each annunciated as { priority, count } (priority)}<span>
+          <PriorityMark {priority} small />{count}
+        </span>{:else}<span class="none">No alarms</span>{/each}
       {#if query.error}<span class="none">as of {formatClock(query.fetchedMs)}</span>{/if}
     </span>
     {#if alarmNote}<span class="quiet wide">{alarmNote}</span>{/if}
   {/if}
   {#if segments.length > 0}
     <span
-      class="wide"
-      class:quiet={controlled === segments.length}
-      class:short={controlled < segments.length}
+      class={[
+        'wide',
+        { quiet: controlled === segments.length, short: controlled < segments.length },
+      ]}
     >
       {page.site.isFresh
         ? `${controlled} of ${segments.length} segments controlled`
@@ -84,32 +85,35 @@
     </span>
   {/if}
   {#if page.sound.isBlocked}
-    <button class="who muted" title="The browser blocks alarm sounds until you click on the page"
-      >Muted</button
-    >
+    <button class="who muted" title="The browser blocks alarm sounds until you click on the page">
+      Muted
+    </button>
   {/if}
   <span class="gap"></span>
   <span
-    class="link"
-    class:short={page.site.link.phase === 'lost'}
+    class={['link', { short: page.site.link.phase === 'lost' }]}
     data-testid="link"
     title={link.title}
-    >{link.label}<span class="quiet internals" hidden={!page.operator.hasInternals}
-      >{link.internals}</span
-    ></span
   >
+    {link.label}<span class="quiet internals" hidden={!page.operator.hasInternals}>
+      {link.internals}
+    </span>
+  </span>
   <button
     class="who"
     title="{formatDate(page.site.ms)}{page.access.isRemote ? '' : '. See all pages at a past time'}"
     onclick={onreplay}
-    ><Icon name="history" /><time>{formatClock(page.site.ms)}</time>
-    {zoneLabel(page.site.ms)}</button
   >
-  <button class="who" title="Your name and settings" onclick={onoperator}
-    ><Icon name="user" />{page.operator.name ||
-      (page.access.isRemote ? 'Guest' : 'Your name?')}<span class="wide quiet">{roles}</span
-    ></button
-  >
+    <Icon name="history" /><time>{formatClock(page.site.ms)}</time>
+    {zoneLabel(page.site.ms)}
+  </button>
+  <button class="who" title="Your name and settings" onclick={onoperator}>
+    <Icon name="user" />{page.operator.name || (page.access.isRemote ? 'Guest' : 'Your name?')}<span
+      class="wide quiet"
+    >
+      {roles}
+    </span>
+  </button>
 </header>
 
 <style>

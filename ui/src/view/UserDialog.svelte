@@ -41,18 +41,20 @@
       <p class="both">
         <span><b>{name}</b>: {me?.grants.join(', ')}</span><button
           type="button"
-          onclick={() => closeAndRun(onlogin)}>Log in again</button
-        ><button type="button" onclick={() => closeAndRun(() => page.access.logOut())}
-          >Log out</button
+          onclick={() => closeAndRun(onlogin)}
         >
+          Log in again
+        </button><button type="button" onclick={() => closeAndRun(() => page.access.logOut())}>
+          Log out
+        </button>
       </p>
     {:else if !isRemote}
       <label for="your-name">Your name</label>
       <input id="your-name" name="name" value={page.operator.name} />
       {#if me?.caFingerprint}<p class="both">
-          It is not authenticated. <button type="button" onclick={() => closeAndRun(onlogin)}
-            >Log in</button
-          >
+          It is not authenticated. <button type="button" onclick={() => closeAndRun(onlogin)}>
+            Log in
+          </button>
         </p>{/if}
     {/if}
     <span>Theme</span>

@@ -55,23 +55,23 @@
     </p>{/if}
   {#if !isSecureUrl(page.base)}
     <p>
-      Others could read a password here. <a href="{page.base.replace('http:', 'https:')}/"
-        >Open this page over HTTPS</a
-      >.
+      Others could read a password here. <a href="{page.base.replace('http:', 'https:')}/">
+        Open this page over HTTPS
+      </a>.
     </p>
   {:else if isShown}
     {#if me?.oidcLabel && !access.isRemote}
-      <button class="primary" disabled={isLeaving} onclick={logInAtProvider}
-        >Log in with {me.oidcLabel}</button
-      >
+      <button class="primary" disabled={isLeaving} onclick={logInAtProvider}>
+        Log in with {me.oidcLabel}
+      </button>
       <button onclick={() => access.logOutOfProvider(page.base)}>Log out of {me.oidcLabel}</button>
       <p class="quiet small">Or with an account of this site:</p>
     {/if}
     {#key hasToken}
       <Form title="Log in" {fields} {send}>
-        {#if !access.isRemote}<button type="button" onclick={() => (hasToken = !hasToken)}
-            >With a {hasToken ? 'password' : 'token'}</button
-          >{/if}
+        {#if !access.isRemote}<button type="button" onclick={() => (hasToken = !hasToken)}>
+            With a {hasToken ? 'password' : 'token'}
+          </button>{/if}
         {#if !access.isLocked}<button type="button" onclick={onclose}>Cancel</button>{/if}
       </Form>
     {/key}

@@ -126,7 +126,7 @@
 <svelte:window onkeydown={onKey} />
 
 {#if flood}<FloodCard {page} {flood} onopen={choose} />{/if}
-<div class="two" class:moved={hasMoved} class:flood>
+<div class={['two', { moved: hasMoved, flood }]}>
   <div class="side">
     <Matrix
       alarms={annunciated}
@@ -164,14 +164,15 @@
             maxlength="500"
             bind:value={bulkComment}
           />
-          <button disabled={cleared.length === 0} onclick={() => void acknowledge(cleared)}
-            >Acknowledge all cleared</button
-          >
+          <button disabled={cleared.length === 0} onclick={() => void acknowledge(cleared)}>
+            Acknowledge all cleared
+          </button>
         {/if}
         {#if !isReadOnly && bulk.alarms.length > 1}
-          <button onclick={() => void acknowledge(bulk.alarms)}
-            >Acknowledge the {bulk.alarms.length} {bulk.scopeLabel}</button
-          >
+          <button onclick={() => void acknowledge(bulk.alarms)}>
+            Acknowledge the {bulk.alarms.length}
+            {bulk.scopeLabel}
+          </button>
         {/if}
       </div>
     {/if}
@@ -180,8 +181,9 @@
         icon="alarm"
         title={annunciated.length === 0 ? quietTitleOf(page.alarms.all) : 'No alarm matches.'}
       >
-        {#if annunciated.length > 0}<button onclick={showAll}>Show all {annunciated.length}</button
-          >{/if}
+        {#if annunciated.length > 0}<button onclick={showAll}>
+            Show all {annunciated.length}
+          </button>{/if}
       </Empty>
     {:else}
       <List

@@ -101,8 +101,9 @@
       <dd>{owner}</dd>{/if}
     {#if alarm.link}<dt>Link</dt>
       <dd>
-        {#if /^https?:/.test(alarm.link)}<a href={alarm.link}>{alarm.link}</a
-          >{:else}{alarm.link}{/if}
+        {#if /^https?:/.test(alarm.link)}<a href={alarm.link}>
+            {alarm.link}
+          </a>{:else}{alarm.link}{/if}
       </dd>{/if}
     {#each alarm.comments as { timeUnixNs, by, text } (timeUnixNs)}
       <dt>{formatWhen(msOf(timeUnixNs), page.site.ms)}</dt>
@@ -112,15 +113,16 @@
   {#if isOutageAlarm(alarm)}
     <Link {page} to={{ page: 'overview' }}>Go to the paused work</Link>
   {:else if presetOfAlarm(alarm)}
-    <Link {page} to={{ page: 'presets', subject: presetOfAlarm(alarm) ?? '' }}
-      >Go to the preset</Link
-    >
+    <Link {page} to={{ page: 'presets', subject: presetOfAlarm(alarm) ?? '' }}>
+      Go to the preset
+    </Link>
   {:else if !tag && target}
     <Link
       {page}
       to={target === 'cluster' ? { page: 'cluster' } : { page: 'devices', subject: target.path }}
-      >Go to {target === 'cluster' ? 'the cluster' : target.name}</Link
     >
+      Go to {target === 'cluster' ? 'the cluster' : target.name}
+    </Link>
   {:else if tag}
     <div>
       {#if !page.access.isRemote}<LastMinutes
@@ -134,9 +136,9 @@
           <Link {page} to={{ page: 'devices', subject: target.path }}>Go to {target.name}</Link>
         {/if}
         <Link {page} to={{ page: 'tags', subject: tag }}>Go to the tag</Link>
-        {#if page.config.alarmOf(alarm.alarm)}<EditLink {page} form="alarm" subject={alarm.alarm}
-            >Change the alarm</EditLink
-          >{/if}
+        {#if page.config.alarmOf(alarm.alarm)}<EditLink {page} form="alarm" subject={alarm.alarm}>
+            Change the alarm
+          </EditLink>{/if}
       </p>
     </div>
   {/if}
@@ -151,8 +153,10 @@
         on={responsePathsOf(alarm)}
         primary
         disabled={isBusy || (needsComment && !comment.trim())}
-        onclick={() => void acknowledge()}>Acknowledge</GuardedButton
+        onclick={() => void acknowledge()}
       >
+        Acknowledge
+      </GuardedButton>
     {/if}
     <input
       aria-label="Comment"
@@ -164,8 +168,10 @@
       call="CommentAlarm"
       on={responsePathsOf(alarm)}
       disabled={isBusy || !comment.trim()}
-      onclick={() => void addComment()}>Add comment</GuardedButton
+      onclick={() => void addComment()}
     >
+      Add comment
+    </GuardedButton>
     {#if alarm.latched}
       <GuardedButton
         {page}
@@ -174,8 +180,9 @@
         disabled={isBusy || alarm.active || !alarm.acknowledged}
         title="Available once it has cleared and is acknowledged"
         onclick={() => void page.alarms.act('reset', alarm.alarm, { actor: page.operator.actor })}
-        >Reset</GuardedButton
       >
+        Reset
+      </GuardedButton>
     {/if}
   </div>
   <p class="quiet small">

@@ -54,9 +54,10 @@
       chosen={span.name}
       onchoose={(window) => page.address.go({ window })}
     />
-    <span class="quiet" data-testid="count"
-      >{found.length} {found.length === 1 ? 'entry' : 'entries'}</span
-    >
+    <span class="quiet" data-testid="count">
+      {found.length}
+      {found.length === 1 ? 'entry' : 'entries'}
+    </span>
   </Filter>
   <Table
     label="Alarm journal"
@@ -71,26 +72,22 @@
     }}
   >
     {#snippet cells(entry, visibleColumns)}
-      {@const description = describeAlarm(entry.alarm, page.config.site)}
-      {@const priority = priorityOf(entry.priority)}
-      {@const comment = describeEntry(entry, page.config.tagOf(entry.alarm))}
+      {const description = $derived(describeAlarm(entry.alarm, page.config.site))}
+      {const priority = $derived(priorityOf(entry.priority))}
+      {const comment = $derived(describeEntry(entry, page.config.tagOf(entry.alarm)))}
       <span role="rowheader" class="name" title={entry.alarm}>
-        {#if priority}<PriorityMark {priority} />{/if}<span class="cut"
-          ><b>{description.displayName}</b> <span class="quiet">{description.source}</span></span
-        >
+        {#if priority}<PriorityMark {priority} />{/if}<span class="cut">
+          <b>{description.displayName}</b> <span class="quiet">{description.source}</span>
+        </span>
       </span>
-      <span role="gridcell"
-        ><ReplayLink
-          {page}
-          ms={timeOf(entry)}
-          text={formatWhen(timeOf(entry), page.site.ms)}
-        /></span
-      >
+      <span role="gridcell">
+        <ReplayLink {page} ms={timeOf(entry)} text={formatWhen(timeOf(entry), page.site.ms)} />
+      </span>
       <span role="gridcell">{describeTransition(entry)}</span>
       <span role="gridcell" class="cut" title={entry.actor}>{entry.actor}</span>
-      {#if visibleColumns.has('text')}<span role="gridcell" class="cut" data-prose title={comment}
-          >{comment}</span
-        >{/if}
+      {#if visibleColumns.has('text')}<span role="gridcell" class="cut" data-prose title={comment}>
+          {comment}
+        </span>{/if}
     {/snippet}
     {#snippet none()}No entry in this span matches.{/snippet}
   </Table>

@@ -84,39 +84,36 @@
 </script>
 
 {#snippet row(alarm: AlarmStatus)}
-  {@const isOpen = alarm.alarm === chosen}
-  {@const config = page.config.alarmOf(alarm.alarm)}
-  {@const description = describeLiveAlarm(alarm, page.config.site)}
-  {@const priority = priorityOf(alarm.priority)}
-  {@const error = describeOpError(
-    page.alarms.operations.get(alarm.alarm),
-    alarm,
-    config,
-    page.site.ms,
+  {const isOpen = $derived(alarm.alarm === chosen)}
+  {const config = $derived(page.config.alarmOf(alarm.alarm))}
+  {const description = $derived(describeLiveAlarm(alarm, page.config.site))}
+  {const priority = $derived(priorityOf(alarm.priority))}
+  {const error = $derived(
+    describeOpError(page.alarms.operations.get(alarm.alarm), alarm, config, page.site.ms),
   )}
-  <tr class:open={isOpen} data-alarm={alarm.alarm} {@attach trackVisibility}>
-    <td class="priority"
-      >{#if priority}<PriorityMark {priority} unacknowledged={!alarm.acknowledged} />{/if}</td
-    >
+  <tr class={{ open: isOpen }} data-alarm={alarm.alarm} {@attach trackVisibility}>
+    <td class="priority">
+      {#if priority}<PriorityMark {priority} unacknowledged={!alarm.acknowledged} />{/if}
+    </td>
     <td class="name">
-      <button aria-expanded={isOpen} onclick={() => onchoose(isOpen ? '' : alarm.alarm)}
-        ><b>{description.displayName}</b> <span class="quiet">{description.source}</span></button
-      >
+      <button aria-expanded={isOpen} onclick={() => onchoose(isOpen ? '' : alarm.alarm)}>
+        <b>{description.displayName}</b> <span class="quiet">{description.source}</span>
+      </button>
     </td>
     <td class="value"><Value {page} tag={tagOfAlarm(alarm.alarm)} /></td>
     <td class="unit quiet">{formatUnit(alarm.unit)}</td>
-    <td class="limit"
-      >{alarm.badQuality ? 'bad quality' : describeCondition(alarm, config, page.site.ms)}</td
-    >
+    <td class="limit">
+      {alarm.badQuality ? 'bad quality' : describeCondition(alarm, config, page.site.ms)}
+    </td>
     <td class="since quiet">{formatWhen(msOf(alarm.raisedUnixNs), page.site.ms)}</td>
     <td class="seen">
-      {#if isReadOnly || isOpen}<span class="quiet"
-          >{alarm.acknowledged
+      {#if isReadOnly || isOpen}<span class="quiet">
+          {alarm.acknowledged
             ? alarm.acknowledgedBy
               ? `by ${alarm.acknowledgedBy}`
               : 'yes'
-            : 'not yet'}</span
-        >
+            : 'not yet'}
+        </span>
       {:else}<Acknowledge {page} {alarm} isCompact />{/if}
     </td>
     <td class="tick">
@@ -131,11 +128,11 @@
     </td>
   </tr>
   {#if isOpen}
-    <tr class="detail"
-      ><td colspan={COLUMN_COUNT}
-        ><Details {page} {alarm} {config} {isReadOnly} {error} bind:this={details} /></td
-      ></tr
-    >
+    <tr class="detail">
+      <td colspan={COLUMN_COUNT}>
+        <Details {page} {alarm} {config} {isReadOnly} {error} bind:this={details} />
+      </td>
+    </tr>
   {:else if error}
     <tr class="error-row"><td colspan={COLUMN_COUNT}><span role="alert">{error}</span></td></tr>
   {/if}
@@ -175,9 +172,9 @@
       {#if shown.length < count}
         <tr class="more">
           <td></td>
-          <td colspan={COLUMN_COUNT - 1}
-            ><button onclick={() => onmore(name)}>{count - shown.length} more</button></td
-          >
+          <td colspan={COLUMN_COUNT - 1}>
+            <button onclick={() => onmore(name)}>{count - shown.length} more</button>
+          </td>
         </tr>
       {/if}
     </tbody>

@@ -29,13 +29,14 @@
   <td>
     {#if count > 0}
       <button
-        class="p{priority}"
-        class:unseen={unacknowledged > 0}
+        class={[`p${priority}`, { unseen: unacknowledged > 0 }]}
         aria-pressed={isChosen(area, priority)}
         aria-label="{count} {priorityName(priority)} in {area ||
           'all segments'}, {unacknowledged} not acknowledged"
-        onclick={() => choose(area, priority)}>{count}</button
+        onclick={() => choose(area, priority)}
       >
+        {count}
+      </button>
     {:else}<span aria-hidden="true">·</span><span class="sr-only">none</span>{/if}
   </td>
 {/snippet}
@@ -45,15 +46,16 @@
     <thead>
       <tr>
         <th scope="col">Segment</th>
-        {#each totals as { priority, count } (priority)}<th scope="col"
-            ><span aria-hidden="true"><PriorityMark {priority} quiet={count === 0} /></span
-            >{priorityName(priority)}</th
-          >{/each}
+        {#each totals as { priority, count } (priority)}<th scope="col">
+            <span aria-hidden="true">
+              <PriorityMark {priority} quiet={count === 0} />
+            </span>{priorityName(priority)}
+          </th>{/each}
       </tr>
     </thead>
     <tbody>
       {#each rows as { area, cells } (area)}
-        <tr class:calm={cells.every(({ count }) => count === 0)}>
+        <tr class={{ calm: cells.every(({ count }) => count === 0) }}>
           <th scope="row">{area}</th>
           {#each cells as cell (cell.priority)}{@render countCell(area, cell)}{/each}
         </tr>

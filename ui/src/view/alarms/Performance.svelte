@@ -33,10 +33,11 @@
 {#snippet alarmList(alarms: readonly { alarm: string; count?: number }[], none: string)}
   <ul>
     {#each alarms as { alarm, count } (alarm)}
-      {@const description = describeAlarm(alarm, page.config.site)}
+      {const description = $derived(describeAlarm(alarm, page.config.site))}
       <li title={alarm}>
-        <span><b>{description.displayName}</b> <span class="quiet">{description.source}</span></span
-        ><b>{count ?? ''}</b>
+        <span>
+          <b>{description.displayName}</b> <span class="quiet">{description.source}</span>
+        </span><b>{count ?? ''}</b>
       </li>
     {:else}<li class="quiet">{none}</li>{/each}
   </ul>
@@ -73,26 +74,26 @@
     <ul>
       {#each metrics.split as { priority, percent } (priority)}
         <li>
-          <span class="mark-and"><PriorityMark {priority} /> {priorityName(priority)}</span><span
-            ><b>{formatPercent(percent)} %</b>
-            <span class="quiet">target {TARGETS[priority]} %</span></span
-          >
+          <span class="mark-and"><PriorityMark {priority} /> {priorityName(priority)}</span><span>
+            <b>{formatPercent(percent)} %</b>
+            <span class="quiet">target {TARGETS[priority]} %</span>
+          </span>
         </li>
       {/each}
     </ul>
   </Panel>
-  <Panel title="Most frequent" subtitle="top ten"
-    >{@render alarmList(metrics.top, 'No new alarms.')}</Panel
-  >
-  <Panel title="Chattering" subtitle="three times in a minute"
-    >{@render alarmList(
+  <Panel title="Most frequent" subtitle="top ten">
+    {@render alarmList(metrics.top, 'No new alarms.')}
+  </Panel>
+  <Panel title="Chattering" subtitle="three times in a minute">
+    {@render alarmList(
       metrics.chattering.map((alarm) => ({ alarm })),
       'None.',
-    )}</Panel
-  >
-  <Panel title="Stale" subtitle="for more than a day"
-    >{@render alarmList(metrics.stale, 'None.')}</Panel
-  >
+    )}
+  </Panel>
+  <Panel title="Stale" subtitle="for more than a day">
+    {@render alarmList(metrics.stale, 'None.')}
+  </Panel>
 </div>
 
 <style>

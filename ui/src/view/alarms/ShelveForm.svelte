@@ -77,9 +77,9 @@
       onchoose={(name) => (duration = name)}
     />
     {#if duration === CUSTOM.name}
-      <label
-        ><input class="own" aria-label="Minutes" inputmode="numeric" bind:value={customMinutes} /> min</label
-      >
+      <label>
+        <input class="own" aria-label="Minutes" inputmode="numeric" bind:value={customMinutes} /> min
+      </label>
     {/if}
   {/if}
   <input
@@ -98,10 +98,9 @@
       on={alarm.alarm}
       disabled={isBusy || !hasReason || !isValid}
       onclick={() => void shelve()}
-      >Shelve{isValid
-        ? ` until ${formatMinute(page.site.ms + minutes * MINUTE, page.site.ms)}`
-        : ''}</GuardedButton
     >
+      Shelve{isValid ? ` until ${formatMinute(page.site.ms + minutes * MINUTE, page.site.ms)}` : ''}
+    </GuardedButton>
   {/if}
   <GuardedButton
     {page}
@@ -110,8 +109,9 @@
     disabled={isBusy || !hasReason}
     onclick={() =>
       void page.alarms.act('out-of-service', alarm.alarm, { actor: page.operator.actor, reason })}
-    >Out of service</GuardedButton
   >
+    Out of service
+  </GuardedButton>
 </div>
 <p class="quiet small">
   {#if maxMs > 0}It can be shelved for at most {formatDuration(maxMs)}.{:else}This alarm’s class

@@ -16,9 +16,9 @@
 
 <div>
   <span class="quiet">{label}</span>
-  <button title="Shortcut: m" disabled={!sound.sounding} onclick={() => sound.silence()}
-    >Silence {SILENCE_MS / 1000} s</button
-  >
+  <button title="Shortcut: m" disabled={!sound.sounding} onclick={() => sound.silence()}>
+    Silence {SILENCE_MS / 1000} s
+  </button>
 </div>
 
 <style>

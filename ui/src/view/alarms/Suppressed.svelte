@@ -24,21 +24,20 @@
   {#if alarms.length === 0}<p>{none}</p>{/if}
   <ul>
     {#each alarms as alarm (alarm.alarm)}
-      {@const description = describeAlarm(alarm.alarm, page.config.site)}
-      {@const priority = priorityOf(alarm.priority)}
-      {@const { statusText, by, reason, op } = suppressionOf(
-        alarm,
-        page.site.ms,
-        page.config.alarmOf(alarm.alarm)?.suppressWhen,
+      {const description = $derived(describeAlarm(alarm.alarm, page.config.site))}
+      {const priority = $derived(priorityOf(alarm.priority))}
+      {const { statusText, by, reason, op } = $derived(
+        suppressionOf(alarm, page.site.ms, page.config.alarmOf(alarm.alarm)?.suppressWhen),
       )}
-      {@const pending = page.alarms.operations.get(alarm.alarm)}
+      {const pending = $derived(page.alarms.operations.get(alarm.alarm))}
       <li data-alarm={alarm.alarm}>
         {#if priority}<PriorityMark {priority} />{/if}
-        <span class="name"
-          ><b>{description.displayName}</b>
-          <span class="quiet">{description.source}{alarm.active ? ', active' : ', normal now'}</span
-          ></span
-        >
+        <span class="name">
+          <b>{description.displayName}</b>
+          <span class="quiet">
+            {description.source}{alarm.active ? ', active' : ', normal now'}
+          </span>
+        </span>
         <span>{statusText}</span>
         <span class="why">{by && `${by}: `}{reason}</span>
         {#if op && !isReadOnly}
@@ -51,8 +50,10 @@
               void page.alarms.act(op.name, alarm.alarm, {
                 actor: page.operator.actor,
                 reason: op.reason,
-              })}>{op.text}</GuardedButton
+              })}
           >
+            {op.text}
+          </GuardedButton>
         {/if}
         {#if pending?.error}<span class="error" role="alert">{pending.error}</span>{/if}
       </li>

@@ -19,13 +19,15 @@
 </script>
 
 {#if shown}
-  <span class={shown.trust} title={shown.hint || undefined}
-    >{shown.value}{#if shown.glyph}<span
+  <span class={shown.trust} title={shown.hint || undefined}>
+    {shown.value}{#if shown.glyph}<span
         class="mark {shown.trust}"
         role="img"
-        aria-label={shown.quality}>{shown.glyph}</span
-      >{/if}</span
-  >
+        aria-label={shown.quality}
+      >
+        {shown.glyph}
+      </span>{/if}
+  </span>
 {/if}
 
 <style>

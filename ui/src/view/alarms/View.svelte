@@ -75,13 +75,13 @@
   {#if page.isOperable}<SoundBar {page} />{/if}
 </div>
 {#if tab === 'history'}
-  <QueryResult query={journal} subject="The journal"
-    >{#snippet children(entries)}<History {page} {entries} />{/snippet}</QueryResult
-  >
+  <QueryResult query={journal} subject="The journal">
+    {#snippet children(entries)}<History {page} {entries} />{/snippet}
+  </QueryResult>
 {:else if tab === 'performance'}
-  <QueryResult query={journal} subject="The journal"
-    >{#snippet children(entries)}<Performance {page} {entries} />{/snippet}</QueryResult
-  >
+  <QueryResult query={journal} subject="The journal">
+    {#snippet children(entries)}<Performance {page} {entries} />{/snippet}
+  </QueryResult>
 {:else}
   <QueryResult query={page.alarms.query} subject="The list of alarms">
     {#snippet children()}

@@ -41,11 +41,12 @@
     <dd><ReplayLink {page} {ms} text={formatDate(ms)} /></dd>
     {#each fields as [name, text] (name)}
       <dt>{name}</dt>
-      <dd class:refused={name === 'Refused'}>{text}</dd>
+      <dd class={{ refused: name === 'Refused' }}>{text}</dd>
     {/each}
   </dl>
-  {#if member}<Link {page} to={{ filter: member.set, window: '' }}>All commands of this set</Link
-    >{/if}
+  {#if member}<Link {page} to={{ filter: member.set, window: '' }}>
+      All commands of this set
+    </Link>{/if}
 </Panel>
 
 <style>

@@ -113,24 +113,24 @@
   value: string,
   onchoose: (value: string) => void,
 )}
-  <label
-    >{label}
+  <label>
+    {label}
     <select aria-label={label} {value} onchange={(event) => onchoose(event.currentTarget.value)}>
       <option value="">{none}</option>
       {#each all as each (each)}<option>{each}</option>{/each}
-    </select></label
-  >
+    </select>
+  </label>
 {/snippet}
 
-<div class="work" class:chosen>
+<div class={['work', { chosen }]}>
   <section class="card" aria-label="Audit">
     <Filter {page} id="audit-filter" placeholder="chiller   by:ann   is:refused" wraps>
-      <span class="choices"
-        >{@render menu('Who', 'anyone', actors, terms.by, (by) => updateFilter({ by }))}
+      <span class="choices">
+        {@render menu('Who', 'anyone', actors, terms.by, (by) => updateFilter({ by }))}
         {@render menu('What', 'anything', actions, terms.action, (action) =>
           updateFilter({ action }),
-        )}</span
-      >
+        )}
+      </span>
       <Tabs
         label="Time"
         options={WINDOWS}
@@ -151,19 +151,20 @@
         </span>
         <button onclick={() => choose(idOf(brokenEntry))}>Show</button>
       {:else if isPartial}
-        <span data-testid="chain"
-          >Only your own entries, and those for devices that you operate.</span
-        >
+        <span data-testid="chain">
+          Only your own entries, and those for devices that you operate.
+        </span>
       {:else if entries.at(-1)?.hash.length}
         <span
           data-testid="chain"
           title="This browser has hashed each loaded entry with the one before it"
-          >✓ Chain checked</span
         >
+          ✓ Chain checked
+        </span>
       {/if}
-      {#if !log.loaded.isComplete && entries.length > 0}<button onclick={() => log.older.start()}
-          >Load older</button
-        >{/if}
+      {#if !log.loaded.isComplete && entries.length > 0}<button onclick={() => log.older.start()}>
+          Load older
+        </button>{/if}
       {#if log.older.error}<span class="error">Could not load older entries. Retrying.</span>{/if}
       {#if ofLab.length < matching.length}<Check
           text="Programs’ bookkeeping"
@@ -174,15 +175,18 @@
       {#if !isPartial}
         <button
           disabled={matching.length === 0}
-          onclick={() => save('audit.jsonl', toJsonl(exportRows()))}>JSON lines</button
+          onclick={() => save('audit.jsonl', toJsonl(exportRows()))}
         >
+          JSON lines
+        </button>
         <CsvFormat {page} />
         <button
           disabled={matching.length === 0}
           onclick={() =>
             saveCsv('audit.csv', toCsv(exportRows()), page.operator.csvDialect, isValueColumn)}
-          >CSV</button
-        >{/if}
+        >
+          CSV
+        </button>{/if}
     </div>
     <Table
       label="Audit entries"
@@ -197,39 +201,46 @@
       onopen={() => {}}
     >
       {#snippet cells(entry)}
-        {@const member = memberOf(entry.reason)}
-        {@const place = readableTarget(entry.target, page.config.site)}
-        {@const target = place.startsWith(`${entry.action} `)
-          ? place.slice(entry.action.length + 1)
-          : place}
-        {@const { text, reason } = describeOperation(
-          { ...entry, detail: detailOf(entry) },
-          page.config.site,
+        {const member = $derived(memberOf(entry.reason))}
+        {const place = $derived(readableTarget(entry.target, page.config.site))}
+        {const target = $derived(
+          place.startsWith(`${entry.action} `) ? place.slice(entry.action.length + 1) : place,
         )}
-        <span role="rowheader" class="text" title="{entry.action} {place}"
-          ><b>{entry.action}</b> {target}</span
-        >
+        {const { text, reason } = $derived(
+          describeOperation({ ...entry, detail: detailOf(entry) }, page.config.site),
+        )}
+        <span role="rowheader" class="text" title="{entry.action} {place}">
+          <b>{entry.action}</b>
+          {target}
+        </span>
         <span role="gridcell" class="quiet">{formatDay(msOf(entry))}</span>
         <span
           role="gridcell"
           class="who"
           title="{entry.actor}{entry.proof && `, authenticated by ${entry.proof}`}"
-          >{entry.proof && '✓ '}{entry.actor}</span
         >
-        <span role="gridcell" class="text" data-prose title={text}
-          >{#if entry.refused}<b class="refused">Refused, {entry.refused}:</b
-            >{:else if entry.action !== 'outcome' && outcomes.has(entry.commandId)}<b
-              class="refused">Outcome {outcomes.get(entry.commandId)}:</b
-            >{/if}
+          {entry.proof && '✓ '}{entry.actor}
+        </span>
+        <span role="gridcell" class="text" data-prose title={text}>
+          {#if entry.refused}<b class="refused">
+              Refused, {entry.refused}:
+            </b>{:else if entry.action !== 'outcome' && outcomes.has(entry.commandId)}<b
+              class="refused"
+            >
+              Outcome {outcomes.get(entry.commandId)}:
+            </b>{/if}
           {#if member}<span class="chip">{member.position}</span>{/if}
-          {text}{#if reason && !entry.detail.includes(reason)}<span class="quiet">: {reason}</span
-            >{/if}</span
-        >
+          {text}{#if reason && !entry.detail.includes(reason)}<span class="quiet">
+              : {reason}
+            </span>{/if}
+        </span>
       {/snippet}
       {#snippet none()}
         {#if entries.length > 0}No loaded entry matches. <button
-            onclick={() => page.address.go({ filter: '', window: '' })}>Show all</button
+            onclick={() => page.address.go({ filter: '', window: '' })}
           >
+            Show all
+          </button>
         {:else if log.newer.error}Could not load the audit log. Retrying.
         {:else if log.newer.data && page.replayMs !== undefined}No earlier entries are retained.
         {:else}{isPartial ? 'None.' : log.newer.data ? 'No entries yet.' : 'Loading …'}{/if}

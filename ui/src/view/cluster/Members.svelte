@@ -30,30 +30,30 @@
         : ''} Its feature level is {level || 1}.
     </p>
     <p class="quiet">
-      {#if page.access.me?.caFingerprint}To add a node, run the command that <code
-          >labkeeper cluster invite</code
-        > prints on that node.{:else}
+      {#if page.access.me?.caFingerprint}To add a node, run the command that <code>
+          labkeeper cluster invite
+        </code> prints on that node.{:else}
         To add a node, start it, open Cluster in its web UI, and join {nodes.find(
           ({ name }) => name === answeredBy,
         )?.grpc}.{/if}
     </p>
     {#if level < newestLevel && canAdminister(page)}<div>
-        <GuardedButton {page} call="RaiseLevel" onclick={onraise}
-          >Raise the feature level</GuardedButton
-        >
+        <GuardedButton {page} call="RaiseLevel" onclick={onraise}>
+          Raise the feature level
+        </GuardedButton>
       </div>{/if}
   {:else}
     <p>{answeredBy} belongs to no site yet.</p>
     {#if canAdminister(page)}
       <div>
-        <label
-          >A node of the site <input
+        <label>
+          A node of the site <input
             placeholder="lab-a:7600"
             autocomplete="off"
             spellcheck="false"
             bind:value={to}
-          /></label
-        >
+          />
+        </label>
         <OperationButton
           {page}
           call="JoinCluster"
@@ -62,8 +62,10 @@
           disabled={!to.trim()}
           needsLeader={false}
           noRetry
-          primary>Join</OperationButton
+          primary
         >
+          Join
+        </OperationButton>
       </div>
     {/if}
   {/if}

@@ -56,14 +56,14 @@
 
 <section class="nodes" aria-label="Nodes">
   {#each nodes as node (node.name)}
-    {@const summary = currentSummary(node)}
-    <article class="card" class:down={!isResponding(node)} aria-label="Node {node.name}">
+    {const summary = $derived(currentSummary(node))}
+    <article class={['card', { down: !isResponding(node) }]} aria-label="Node {node.name}">
       <h2>
         {#if !isResponding(node)}<span class="mark bad" aria-hidden="true">?</span>{/if}
         {node.name} <span class="role">{summary.role}</span>
-        {#if node.draining}<span class="draining"
-            >{ownedCount(node) > 0 ? `Draining, ${ownedCount(node)} left` : 'Drained'}</span
-          >{/if}
+        {#if node.draining}<span class="draining">
+            {ownedCount(node) > 0 ? `Draining, ${ownedCount(node)} left` : 'Drained'}
+          </span>{/if}
       </h2>
       <!-- Read-only viewers do not get the log position. -->
       {#if !page.access.isRemote}
@@ -72,7 +72,7 @@
       {/if}
       {#if isResponding(node)}<p class="quiet">{describeHost(node)}</p>{/if}
       {#each alarmsOf(node) as alarm (alarm.alarm)}
-        {@const priority = priorityOf(alarm.priority)}
+        {const priority = $derived(priorityOf(alarm.priority))}
         <p class="alarm">
           {#if priority}<PriorityMark {priority} small />{/if}{describeLiveAlarm(
             alarm,
@@ -88,21 +88,26 @@
               call="DrainNode"
               disabled={!isLive}
               onclick={() => onoperation(node.draining ? 'undrain' : 'drain', node)}
-              >{node.draining ? 'Undrain' : 'Drain'}</GuardedButton
             >
+              {node.draining ? 'Undrain' : 'Drain'}
+            </GuardedButton>
             {#if node.role === NodeRole.FOLLOWER}<GuardedButton
                 {page}
                 call="TransferLeader"
                 disabled={!isLive}
-                onclick={() => onoperation('lead', node)}>Make leader</GuardedButton
-              >{/if}
+                onclick={() => onoperation('lead', node)}
+              >
+                Make leader
+              </GuardedButton>{/if}
           {/if}
           {#if nodes.length > 1}<GuardedButton
               {page}
               call="LeaveCluster"
               disabled={!isLive}
-              onclick={() => onoperation('remove', node)}>Remove</GuardedButton
-            >{/if}
+              onclick={() => onoperation('remove', node)}
+            >
+              Remove
+            </GuardedButton>{/if}
         </div>
       {/if}
     </article>

@@ -34,29 +34,32 @@
 
 {#snippet cells(segment: SegmentStatus)}
   <th scope="row">{segment.name}</th>
-  <td data-head="Node"
-    >{segment.owner || 'none'}{segment.home && segment.home !== segment.owner
+  <td data-head="Node">
+    {segment.owner || 'none'}{segment.home && segment.home !== segment.owner
       ? `, home ${segment.home}`
-      : ''}</td
-  >
+      : ''}
+  </td>
   <td data-head="Devices">{devicesOf(segment)}</td>
   {#if page.operator.hasInternals}<td data-head="Epoch">{segment.epoch}</td>{/if}
   <td
     data-head="Since"
     title={segment.sinceUnixMs > 0n ? formatDate(Number(segment.sinceUnixMs)) : undefined}
-    >{ownershipAge(segment)}</td
   >
+    {ownershipAge(segment)}
+  </td>
   <td data-head="Cause">{causeOf(segment)}</td>
   <td data-head="Health">
     {#if !page.site.isFresh || !cluster}<span class="quiet">unknown</span>{:else}
       <span class="findings">
         {#each findingsOf(segment, cluster) as { text, kind, tags } (text)}
-          <span class={kind}
-            >{text}{#each tags.slice(0, TAGS_MAX) as tag, at (tag)}{at === 0 ? ': ' : ', '}<Link
+          <span class={kind}>
+            {text}{#each tags.slice(0, TAGS_MAX) as tag, at (tag)}{at === 0 ? ': ' : ', '}<Link
                 {page}
-                to={{ page: 'tags', subject: tag }}>{tag.split('/').slice(1).join('/')}</Link
-              >{/each}{tags.length > TAGS_MAX ? ` and ${tags.length - TAGS_MAX} more` : ''}</span
-          >
+                to={{ page: 'tags', subject: tag }}
+              >
+                {tag.split('/').slice(1).join('/')}
+              </Link>{/each}{tags.length > TAGS_MAX ? ` and ${tags.length - TAGS_MAX} more` : ''}
+          </span>
         {:else}good{/each}
       </span>
     {/if}

@@ -27,29 +27,28 @@
 {#snippet cells(takeover: TakeoverStatus)}
   <th scope="row">{takeover.segment}</th>
   <td data-head="To">{takeover.to}</td>
-  <td data-head="Lost" title={formatDate(startMs(takeover))}
-    >{formatClock(startMs(takeover), true)}</td
-  >
+  <td data-head="Lost" title={formatDate(startMs(takeover))}>
+    {formatClock(startMs(takeover), true)}
+  </td>
   <td
     data-head="Granted"
     title={takeover.endedMs === undefined
       ? undefined
       : `The former owner’s lease ended after ${formatMs(takeover.endedMs)}`}
-    >{formatMs(takeover.assignedMs)}</td
   >
+    {formatMs(takeover.assignedMs)}
+  </td>
   <td data-head="Connected">{formatMs(takeover.connectedMs)}</td>
   <td data-head="Read">{formatMs(takeover.readMs)}</td>
   <td data-head="Controlled"><b>{formatMs(takeover.enabledMs)}</b></td>
-  <td data-head="Devices"
-    >{takeover.enabledMs === undefined
-      ? ''
-      : `${takeover.devicesReached} of ${takeover.devices}`}</td
-  >
+  <td data-head="Devices">
+    {takeover.enabledMs === undefined ? '' : `${takeover.devicesReached} of ${takeover.devices}`}
+  </td>
 {/snippet}
 
 {#each moves as move (`${move.from} ${move.cause} ${move.takeovers.at(-1)?.logIndex} ${move.takeovers.at(-1)?.epoch}`)}
-  {@const title = describeCause(move.cause, move.from)}
-  {@const election = describeElection(move, page.site.cluster?.nodes ?? [])}
+  {const title = $derived(describeCause(move.cause, move.from))}
+  {const election = $derived(describeElection(move, page.site.cluster?.nodes ?? []))}
   <Panel
     {title}
     label="{title} at {formatClock(move.beganMs, true)}"

@@ -85,17 +85,17 @@
       {#each sent as flow (flow.tag)}
         <li>
           <Link {page} to={{ page: 'devices', subject: flow.tag }}><Path path={flow.tag} /></Link>
-          <b
-            >{flow.kind === 'action'
+          <b>
+            {flow.kind === 'action'
               ? 'call'
-              : `${formatSetpoint(flow.request.value, page.config.tagOf(flow.tag)?.labels)} ${formatUnit(unitOf(flow.tag))}`}</b
-          >
-          <span role="status" class:warning={hasFailed(flow)}>{outcomeOf(flow)}</span>
+              : `${formatSetpoint(flow.request.value, page.config.tagOf(flow.tag)?.labels)} ${formatUnit(unitOf(flow.tag))}`}
+          </b>
+          <span role="status" class={{ warning: hasFailed(flow) }}>{outcomeOf(flow)}</span>
         </li>
       {/each}
       {#each drafts as flow (flow.tag)}
-        {@const warning = warningFor(flow)}
-        {@const { fromText, delta } = liveStep(page, flow.tag, flow.value)}
+        {const warning = $derived(warningFor(flow))}
+        {const { fromText, delta } = $derived(liveStep(page, flow.tag, flow.value))}
         <li>
           <Link {page} to={{ page: 'devices', subject: flow.tag }}><Path path={flow.tag} /></Link>
           <span>
@@ -105,10 +105,10 @@
               {#if delta}<span class="quiet">({delta})</span>{/if}
             {/if}
           </span>
-          <span class:warning>{warning}</span>
-          <button disabled={isSending} onclick={() => page.commands.setFlow(flow.tag, undefined)}
-            >Discard</button
-          >
+          <span class={{ warning }}>{warning}</span>
+          <button disabled={isSending} onclick={() => page.commands.setFlow(flow.tag, undefined)}>
+            Discard
+          </button>
         </li>
       {/each}
     </ol>

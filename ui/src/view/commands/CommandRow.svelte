@@ -51,22 +51,23 @@
 
 <li>
   <time class="quiet">{formatWhen(startOf(command), page.site.ms)}</time>
-  <span
-    ><Link {page} to={{ page: 'devices', subject: command.tag }}
-      ><Path path={readableTarget(command.tag, page.config.site)} /></Link
-    ></span
-  >
+  <span>
+    <Link {page} to={{ page: 'devices', subject: command.tag }}>
+      <Path path={readableTarget(command.tag, page.config.site)} />
+    </Link>
+  </span>
   <span>
     {text}
-    <b class="state" class:failed={isTrouble(command)} class:moving={isPending(command)}
-      >{nameOfCommand(command)}</b
-    >
+    <b class={['state', { failed: isTrouble(command), moving: isPending(command) }]}>
+      {nameOfCommand(command)}
+    </b>
   </span>
   <span class="quiet">{command.actor}{reason ? `: ${reason}` : ''}</span>
   <span class="more">
     {#if command.error}<span>{describeEnd(command)}</span>{/if}
-    {#if command.resultJson}<span>Result: {command.resultJson}</span
-      >{:else if isPending(command)}<span>{command.progress}</span>{/if}
+    {#if command.resultJson}<span>
+        Result: {command.resultJson}
+      </span>{:else if isPending(command)}<span>{command.progress}</span>{/if}
     <span class="quiet small">{stages}</span>
     {#if isCancellable(command, epoch) && page.isOperable}
       <OperationButton

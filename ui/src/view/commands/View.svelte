@@ -55,9 +55,9 @@
       <div class="ramps">
         {#each ramps as reading (reading.tag)}
           <div>
-            <Link {page} to={{ page: 'devices', subject: reading.tag }}
-              ><Path path={reading.tag} /></Link
-            >
+            <Link {page} to={{ page: 'devices', subject: reading.tag }}>
+              <Path path={reading.tag} />
+            </Link>
             {#if isRampActive(reading.ramp)}<RampProgress {page} {reading} />{:else}<StopButton
                 {page}
                 tag={reading.tag}
@@ -83,15 +83,16 @@
         />{/if}
     {/snippet}
     {#if page.commands.latest.length === 0}
-      <QueryResult query={page.commands.query} subject="The list of commands"
-        >{#snippet children()}<Empty
+      <QueryResult query={page.commands.query} subject="The list of commands">
+        {#snippet children()}<Empty
             icon="command"
             title={page.replayMs === undefined
               ? 'No commands yet'
               : 'No earlier commands are retained.'}
-            >Every setpoint and action is listed here, with its outcome.</Empty
-          >{/snippet}</QueryResult
-      >
+          >
+            Every setpoint and action is listed here, with its outcome.
+          </Empty>{/snippet}
+      </QueryResult>
     {:else}
       <ol>
         {#each ended as command (command.id)}<CommandRow {page} {command} />{:else}<li

@@ -168,9 +168,9 @@
         <span class="big {live.shown?.trust}">{live.shown?.value}</span>
         <span class="quiet">{live.shown?.unit}</span>
         {#if live.shown?.trust !== 'good'}<span class="quiet">{live.shown?.quality}</span>
-        {:else if scale?.bounds.length}<span class="push" class:beyond={isBeyond}
-            >The value is now {isBeyond ? 'beyond' : 'within'} the limit.</span
-          >{/if}
+        {:else if scale?.bounds.length}<span class={['push', { beyond: isBeyond }]}>
+            The value is now {isBeyond ? 'beyond' : 'within'} the limit.
+          </span>{/if}
       </p>
       <Trend {page} {tag} {scale} />
     {/snippet}

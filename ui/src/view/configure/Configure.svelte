@@ -93,7 +93,7 @@
       <QueryResult {query} subject="The form">
         {#snippet children({ schema })}
           {#key `${tab} ${subject}`}
-            {@const Page = Form ?? Versions}
+            {const Page = $derived(Form ?? Versions)}
             <Page editing={{ page, api, schema, denial }} />
           {/key}
         {/snippet}

@@ -213,20 +213,22 @@
       <p class="caption">Tags</p>
       <div class="toolbar">
         {#each tagNames.slice(0, TAGS_MAX) as name (name)}
-          {@const tag = `${change.original?.['segment']}/${existing}/${name}`}
-          <Link {page} to={{ tab: 'tag', subject: tag }} class="button"
-            >{titleOf(tag, page.config.site)}</Link
-          >
+          {const tag = $derived(`${change.original?.['segment']}/${existing}/${name}`)}
+          <Link {page} to={{ tab: 'tag', subject: tag }} class="button">
+            {titleOf(tag, page.config.site)}
+          </Link>
         {/each}
-        {#if tagNames.length > TAGS_MAX}<Link {page} to={{ page: 'tags', filter: existing }}
-            >All {tagNames.length} tags</Link
-          >{/if}
+        {#if tagNames.length > TAGS_MAX}<Link {page} to={{ page: 'tags', filter: existing }}>
+            All {tagNames.length} tags
+          </Link>{/if}
         <EditLink
           {page}
           form="tag"
           subject="{change.original?.['segment']}/{existing}"
-          class="button ghost">Add a tag by hand</EditLink
+          class="button ghost"
         >
+          Add a tag by hand
+        </EditLink>
       </div>
     {/if}
     <Groups {...edited} {layout} />

@@ -21,6 +21,6 @@
   );
 </script>
 
-{#if canEdit}<Link {page} to={{ page: 'configure', tab: form, subject, filter: '' }} class={kind}
-    >{@render children()}</Link
-  >{/if}
+{#if canEdit}<Link {page} to={{ page: 'configure', tab: form, subject, filter: '' }} class={kind}>
+    {@render children()}
+  </Link>{/if}

@@ -98,10 +98,10 @@
 
 {#snippet otherNotation()}
   <!-- A list of tables can also hold a single one. -->
-  {@const isNeedless = field.kind === 'tables' && next?.kind === 'table'}
+  {const isNeedless = $derived(field.kind === 'tables' && next?.kind === 'table')}
   {#if next && next.kind !== field.kind && field.kind !== 'fixed' && !isNeedless}
-    {@const usual = field.kind === 'off' ? 'Switch on' : USUAL_NOTATIONS[next.kind]}
-    {@const text = NOTATIONS[path]?.[next.kind] ?? usual ?? 'Fewer options'}
+    {const usual = $derived(field.kind === 'off' ? 'Switch on' : USUAL_NOTATIONS[next.kind])}
+    {const text = $derived(NOTATIONS[path]?.[next.kind] ?? usual ?? 'Fewer options')}
     <button class="link small" onclick={() => switchTo(next)}>{text}</button>
   {/if}
 {/snippet}
@@ -119,7 +119,7 @@
     {@render otherNotation()}
   </fieldset>
 {:else if field.kind === 'tables'}
-  {@const { schema } = field}
+  {const { schema } = $derived(field)}
   <fieldset class="nested">
     <legend>{label}</legend>
     {#each items as item, index (index)}
@@ -150,7 +150,7 @@
 {:else}
   <div class="field">
     {#if field.kind === 'flag'}
-      {@const isOnByDefault = defaultOf(schema) === true}
+      {const isOnByDefault = $derived(defaultOf(schema) === true)}
       <Check
         text={label}
         checked={(value ?? isOnByDefault) === true}

@@ -114,8 +114,7 @@
 {#if isEdited && phase !== 'saved'}<LeaveGuard address={page.address} />{/if}
 <!-- svelte-ignore a11y_click_events_have_key_events, a11y_no_static_element_interactions (the clicks bubble up from the buttons) -->
 <div
-  class="form"
-  class:split={aside}
+  class={['form', { split: aside }]}
   data-unsaved={phase !== 'saved'}
   data-checked={fieldProblems !== undefined}
   oninput={() => {
@@ -144,7 +143,7 @@
     </fieldset>{/if}
 
   <section
-    class:card={phase !== 'editing' && phase !== 'planning'}
+    class={{ card: phase !== 'editing' && phase !== 'planning' }}
     aria-label="Review"
     tabindex="-1"
     bind:this={footer}
@@ -180,10 +179,10 @@
         {/each}
         {#each change.problems as { isError, path, what, remedy }, i (i)}
           <p class={isError ? 'error-text' : 'warning'} title={path.join('.')}>
-            <Icon name="warning" /><span
-              ><b>{textsOf(pathInForm(path))[0]}:</b>
-              {`${what}; ${remedy}`.replaceAll('`', '')}.</span
-            >
+            <Icon name="warning" /><span>
+              <b>{textsOf(pathInForm(path))[0]}:</b>
+              {`${what}; ${remedy}`.replaceAll('`', '')}.
+            </span>
           </p>
         {/each}
         {#if change.error}<p class="error-text">
@@ -194,14 +193,16 @@
 
     {#if phase === 'saved'}
       <div class="toolbar">
-        <Link {page} to={isRemoval ? back : next.to} class="button primary"
-          >{isRemoval ? 'Done' : next.text}</Link
-        >
+        <Link {page} to={isRemoval ? back : next.to} class="button primary">
+          {isRemoval ? 'Done' : next.text}
+        </Link>
         <Link
           {page}
           to={{ tab: 'versions', subject: String(change.savedVersion - 1n) }}
-          class="button"><Icon name="undo" /> Undo</Link
+          class="button"
         >
+          <Icon name="undo" /> Undo
+        </Link>
       </div>
     {:else if phase === 'reviewing' || phase === 'saving'}
       <fieldset class="reason" disabled={phase === 'saving'}>
@@ -213,24 +214,26 @@
         />
       </fieldset>
       <div class="toolbar">
-        <button class="primary" disabled={phase === 'saving'} onclick={apply}
-          >{phase === 'saving'
+        <button class="primary" disabled={phase === 'saving'} onclick={apply}>
+          {phase === 'saving'
             ? 'Saving …'
             : plan?.stoppedPrograms.length
               ? 'Stop and apply'
-              : 'Apply'}</button
-        >
+              : 'Apply'}
+        </button>
         <button
           disabled={phase === 'saving' && !change.isWaitingForRuns}
-          onclick={() => change.back()}>Back</button
+          onclick={() => change.back()}
         >
+          Back
+        </button>
       </div>
     {:else}
       {#if denial}<p class="quiet">{denial}</p>{/if}
       <div class="toolbar">
-        <button class="primary" disabled={phase === 'planning' || denial !== ''} onclick={review}
-          >Review</button
-        >
+        <button class="primary" disabled={phase === 'planning' || denial !== ''} onclick={review}>
+          Review
+        </button>
         <Link {page} to={back} class="button">Cancel</Link>
         {#if phase === 'planning'}<span class="quiet">Checking …</span>{/if}
         {#if removable && !denial}

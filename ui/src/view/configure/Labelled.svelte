@@ -18,7 +18,7 @@
 <div class="form-field">
   <label for={id}>{label}</label>
   {@render children()}
-  <p id="{id}-hint" class:error-text={problem}>
+  <p id="{id}-hint" class={{ 'error-text': problem }}>
     {problem || hint}
     {#if example}<span class="quiet">Example: <samp>{example}</samp></span>{/if}
   </p>

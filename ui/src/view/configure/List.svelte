@@ -65,10 +65,10 @@
 
 <section class="card" aria-label={label}>
   <Filter {page} id="configured-filter" placeholder={example} wraps>
-    <span class="quiet"
-      >{shown.length === rows.length ? rows.length : `${shown.length} of ${rows.length}`}
-      {label.toLowerCase()}</span
-    >
+    <span class="quiet">
+      {shown.length === rows.length ? rows.length : `${shown.length} of ${rows.length}`}
+      {label.toLowerCase()}
+    </span>
     {@render children()}
   </Filter>
   <Table
@@ -82,17 +82,18 @@
     onopen={() => page.address.go({ tab: form, subject: chosen, filter: '' })}
   >
     {#snippet cells({ id, cells: [name, ...others] }, visible)}
-      <span role="rowheader"
-        ><Link {page} to={{ tab: form, subject: id, filter: '' }} tabindex={-1}><b>{name}</b></Link
-        ></span
-      >
+      <span role="rowheader">
+        <Link {page} to={{ tab: form, subject: id, filter: '' }} tabindex={-1}><b>{name}</b></Link>
+      </span>
       {#each others as text, index (index)}
         {#if visible.has(titles[index + 1] ?? '')}<span
             role="gridcell"
-            class:quiet={index > 0}
+            class={{ quiet: index > 0 }}
             title={text}
-            data-prose>{text}</span
-          >{/if}
+            data-prose
+          >
+            {text}
+          </span>{/if}
       {/each}
     {/snippet}
     {#snippet none()}<p class="quiet">

@@ -24,7 +24,7 @@
 {#if isNew || query.data}
   {@render children()}
 {:else}
-  <QueryResult {query} subject="The form"
-    >{#snippet children()}<Empty title="The site has no such item" />{/snippet}</QueryResult
-  >
+  <QueryResult {query} subject="The form">
+    {#snippet children()}<Empty title="The site has no such item" />{/snippet}
+  </QueryResult>
 {/if}

@@ -44,7 +44,7 @@
   {/if}
   {#if formula?.note}<p class="quiet">{formula.value ? '' : 'No value yet: '}{formula.note}</p>{/if}
   {#each plan?.problems ?? [] as { isError, path, what, remedy }, i (i)}
-    <p class:error-text={isError}><b>{labelOf(path.at(-1) ?? '')}:</b> {what}; {remedy}.</p>
+    <p class={{ 'error-text': isError }}><b>{labelOf(path.at(-1) ?? '')}:</b> {what}; {remedy}.</p>
   {/each}
   {#if !plan}<p class="quiet">{query.error || 'Computing …'}</p>{/if}
 </div>

@@ -62,9 +62,9 @@
     autocomplete="off"
     spellcheck="false"
   />
-  <button class:primary={probe.sources.length === 0} disabled={!isReady} onclick={start}
-    >Probe</button
-  >
+  <button class={{ primary: probe.sources.length === 0 }} disabled={!isReady} onclick={start}>
+    Probe
+  </button>
   <p id="{id}-hint" class="small {parsed.problem ? 'error-text' : 'quiet'}">
     {parsed.problem ?? parsed.note ?? prompt[2]}
     {#if device['address'] === undefined}<br />Enter the address first.{/if}
@@ -84,17 +84,18 @@
 {#if shown.length > 0}
   <ul aria-label="Values of the device">
     {#each shown as source (source.name)}
-      {@const reading = source.readings.find(({ json }) => json === source.chosen)}
-      {@const number = isModbus ? numberInManuals(source.name) : undefined}
-      <li aria-label={source.name} class:picked={source.pick}>
+      {const reading = $derived(source.readings.find(({ json }) => json === source.chosen))}
+      {const number = $derived(isModbus ? numberInManuals(source.name) : undefined)}
+      <li aria-label={source.name} class={{ picked: source.pick }}>
         <Check
           text={number ? `${source.name} (${number})` : source.name}
           checked={source.pick !== undefined}
           onchange={() => probe.toggle(source, takenNames)}
         />
         {#if source.readings.length > 1}
-          {@const problem =
-            source.pick && !source.chosen ? `Choose how ${source.name} is read.` : undefined}
+          {const problem = $derived(
+            source.pick && !source.chosen ? `Choose how ${source.name} is read.` : undefined,
+          )}
           <select
             aria-label="Read {source.name} as"
             aria-invalid={problem !== undefined}
@@ -103,17 +104,14 @@
           >
             {#if !source.chosen}<option value="" disabled>Choose the value …</option>{/if}
             {#each source.readings as option (option.json)}
-              <option value={option.json}
-                >{describeReading(option)}{option === reading
-                  ? ''
-                  : `: ${formatReading(option)}`}</option
-              >
+              <option value={option.json}>
+                {describeReading(option)}{option === reading ? '' : `: ${formatReading(option)}`}
+              </option>
             {/each}
           </select>
         {:else}<span class="quiet">{reading && describeReading(reading)}</span>{/if}
         <span
-          class="reading"
-          class:quiet={!source.isFresh || !reading || reading.problem}
+          class={['reading', { quiet: !source.isFresh || !reading || reading.problem }]}
           title={reading?.problem}
         >
           {#if source.chosen}

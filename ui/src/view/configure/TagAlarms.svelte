@@ -16,7 +16,7 @@
 {#if !page.access.isRemote}
   <div class="alarms" role="group" aria-label="Configured alarms">
     {#each config?.alarms ?? [] as alarm (alarm.name)}
-      {@const priority = priorityOf(alarm.priority)}
+      {const priority = $derived(priorityOf(alarm.priority))}
       <p>
         {#if priority}<PriorityMark {priority} quiet />{/if}
         <span>Alarm: {describeCondition(alarm, config?.unit)}</span>

@@ -81,8 +81,7 @@
   {#if isLong}
     <textarea
       rows="2"
-      class:code={name === 'expr'}
-      class:wide={!isLines || name === 'headers'}
+      class={{ code: name === 'expr', wide: !isLines || name === 'headers' }}
       {...attributes}></textarea>
   {:else if suggestions.length > 0}
     <input list="{id}-list" {...attributes} />

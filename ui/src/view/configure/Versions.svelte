@@ -62,15 +62,15 @@
               {#if expanded === number}<Changes lines={changes} count={Number(changeCount)} />
               {:else}
                 <Changes lines={changes.slice(0, LINES)} />
-                {#if changeCount > LINES}<button class="ghost" onclick={() => (expanded = number)}
-                    >Show all {changeCount} changes</button
-                  >{/if}
+                {#if changeCount > LINES}<button class="ghost" onclick={() => (expanded = number)}>
+                    Show all {changeCount} changes
+                  </button>{/if}
               {/if}
             </div>
             {#if index === 0}<span class="chip">Active</span>
-            {:else if !editing.denial}<Link {page} to={{ subject: String(number) }} class="button"
-                ><Icon name="undo" /> Return to this</Link
-              >{/if}
+            {:else if !editing.denial}<Link {page} to={{ subject: String(number) }} class="button">
+                <Icon name="undo" /> Return to this
+              </Link>{/if}
           </li>
         {/each}
       </ol>

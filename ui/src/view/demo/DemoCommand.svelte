@@ -33,6 +33,6 @@
   }
 </script>
 
-<OperationButton {page} call="SetSetpoint" on={tag} name="demo {text}" {send}
-  >{text}</OperationButton
->
+<OperationButton {page} call="SetSetpoint" on={tag} name="demo {text}" {send}>
+  {text}
+</OperationButton>

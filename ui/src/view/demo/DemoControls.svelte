@@ -50,13 +50,15 @@
             class="primary"
             disabled={request.isPending || isOneOff}
             title={isOneOff ? 'Switch the other node on first. A majority must run.' : undefined}
-            onclick={() => powerOff(name)}>Cut the power</button
+            onclick={() => powerOff(name)}
           >
+            Cut the power
+          </button>
         {/if}
       </DemoNode>
     {/each}
   </ul>
-  <p role="status" class:quiet={!request.text}>
+  <p role="status" class={{ quiet: !request.text }}>
     {request.text || 'Cut the power of the node that controls the furnace, and watch its ramp.'}
   </p>
   <div class="experiments">

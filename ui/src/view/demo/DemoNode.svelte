@@ -26,7 +26,7 @@
   });
 </script>
 
-<li class:off={isOff} aria-label={name}>
+<li class={{ off: isOff }} aria-label={name}>
   <span><b>{name}</b><br /><span class="equipment" title={equipment}>{equipment}</span></span>
   {@render children()}
 </li>

@@ -30,9 +30,9 @@
     <Reading {live} isLarge />
     {#if ramp}
       <progress value={progress} aria-label="Progress of the ramp"></progress>
-      <span class="quiet"
-        >{ramp.state === RampState.RAMPING ? '' : 'paused, '}to {formatSetpoint(ramp.target)} °C</span
-      >
+      <span class="quiet">
+        {ramp.state === RampState.RAMPING ? '' : 'paused, '}to {formatSetpoint(ramp.target)} °C
+      </span>
     {:else}
       <DemoCommand
         {page}

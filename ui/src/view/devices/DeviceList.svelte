@@ -113,11 +113,11 @@
 
 <section class="card" aria-label="Devices">
   <Filter {page} id="device-filter" placeholder="cryo chiller" onkeydown={onFilterKey}>
-    <span class="quiet"
-      >{devices.length === all.length
+    <span class="quiet">
+      {devices.length === all.length
         ? `${all.length} devices`
-        : `${devices.length} of ${all.length} devices`}</span
-    >
+        : `${devices.length} of ${all.length} devices`}
+    </span>
     <EditLink {page} form="device" class="button">Add device</EditLink>
   </Filter>
   <Table
@@ -132,21 +132,21 @@
     bind:this={table}
   >
     {#snippet cells({ path, health, alarm, owner }, visibleColumns)}
-      {@const [segment, name] = path.split('/')}
-      {@const priority = alarm && priorityOf(alarm.priority)}
+      {const [segment, name] = $derived(path.split('/'))}
+      {const priority = $derived(alarm && priorityOf(alarm.priority))}
       <span role="rowheader" class="name">
-        <Link {page} to={{ subject: path }} tabindex={-1}
-          ><span class="quiet">{segment}/</span><b>{name}</b></Link
-        >
+        <Link {page} to={{ subject: path }} tabindex={-1}>
+          <span class="quiet">{segment}/</span><b>{name}</b>
+        </Link>
         {#if !visibleColumns.has('alarm') && alarm && priority}<PriorityMark
             {priority}
             unacknowledged={!alarm.acknowledged}
           />{/if}
       </span>
       <span role="gridcell" class="health {health.trust}">
-        {#if GLYPHS[health.trust]}<span class="mark {health.trust}" aria-hidden="true"
-            >{GLYPHS[health.trust]}</span
-          >{/if}{health.text}
+        {#if GLYPHS[health.trust]}<span class="mark {health.trust}" aria-hidden="true">
+            {GLYPHS[health.trust]}
+          </span>{/if}{health.text}
       </span>
       {#if visibleColumns.has('alarm')}
         <span role="gridcell" class="alarm">
@@ -156,12 +156,12 @@
             />{describeLiveAlarm(alarm, page.config.site).displayName}{/if}
         </span>
       {/if}
-      {#if visibleColumns.has('owner')}<span role="gridcell" class="quiet"
-          >{(health === NO_TAGS ? segmentOwner(segment) : owner) || 'none'}</span
-        >{/if}
-      {#if visibleColumns.has('about')}<span role="gridcell" class="quiet cut" data-prose
-          >{descriptionOf(path)}</span
-        >{/if}
+      {#if visibleColumns.has('owner')}<span role="gridcell" class="quiet">
+          {(health === NO_TAGS ? segmentOwner(segment) : owner) || 'none'}
+        </span>{/if}
+      {#if visibleColumns.has('about')}<span role="gridcell" class="quiet cut" data-prose>
+          {descriptionOf(path)}
+        </span>{/if}
     {/snippet}
     {#snippet none()}{!page.tags.loaded
         ? 'Not received yet.'

@@ -139,9 +139,9 @@
 </script>
 
 <div class="toolbar">
-  <Link {page} to={{ subject: '' }} class="button ghost icon" title="All devices"
-    ><Icon name="left" /><span class="sr-only">All devices</span></Link
-  >
+  <Link {page} to={{ subject: '' }} class="button ghost icon" title="All devices">
+    <Icon name="left" /><span class="sr-only">All devices</span>
+  </Link>
   <div class="title">
     <h2 class="page-title">{name}</h2>
     <span class="quiet">{config?.description}</span>
@@ -164,7 +164,7 @@
   <div class="face">
     <div>
       {#if shown}
-        {@const title = describeTag(shown.tag, site).displayName}
+        {const title = $derived(describeTag(shown.tag, site).displayName)}
         <section class="card plot" aria-label={shown.isArray ? title : 'History'}>
           {#if shown.isArray}<h2>{title}</h2>
             <ArrayPlot {page} tag={shownTag} />
@@ -179,11 +179,15 @@
     </div>
     <!-- svelte-ignore a11y_no_noninteractive_tabindex (the keyboard must be able to scroll it) -->
     <div
-      class="state"
-      class:beside={shown}
+      class={[
+        'state',
+        {
+          beside: shown,
+          tripped: alarms.some((alarm) => alarm.active && trippedInterlockOf(alarm)),
+        },
+      ]}
       tabindex="0"
       role="group"
-      class:tripped={alarms.some((alarm) => alarm.active && trippedInterlockOf(alarm))}
       aria-label="Alarms and interlocks"
     >
       <Panel title="Alarms">

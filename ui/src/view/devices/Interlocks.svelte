@@ -44,9 +44,9 @@
           <p>
             <b>{STATE_LABELS[state] ?? state}:</b>
             {description || name}
-            <span class="quiet"
-              >for {tags.map((tag) => titleOf(tag, page.config.site)).join(', ')}</span
-            >
+            <span class="quiet">
+              for {tags.map((tag) => titleOf(tag, page.config.site)).join(', ')}
+            </span>
           </p>
         {/if}
         <p class="quiet">{state === 'healthy' || state === 'latched' ? require : why}</p>

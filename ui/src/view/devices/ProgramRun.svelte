@@ -83,8 +83,8 @@
   <QueryResult {query} subject="The run">
     {#snippet children({ run, stepCount })}
       {#if run}
-        {@const first = run.steps[0]?.number ?? 0}
-        {@const next = first + run.steps.length}
+        {const first = $derived(run.steps[0]?.number ?? 0)}
+        {const next = $derived(first + run.steps.length)}
         {#if !record}<p class="quiet">
             Started {formatDate(toMs(run.startedUnixNs))}{run.end
               ? `, ended ${formatDate(toMs(run.end.timeUnixNs))}`
@@ -106,21 +106,23 @@
           <ol aria-label="Steps">
             <!-- A record shows its parameters itself. -->
             {#each run.steps.filter(({ kind }) => !record || kind !== 'parameter') as step (step.number)}
-              {@const startedMs = toMs(step.startedUnixNs)}
+              {const startedMs = $derived(toMs(step.startedUnixNs))}
               <li>
                 <time class="quiet" title={formatDate(startedMs)}>{formatDay(startedMs)}</time>
                 <span>
                   {#if step.kind === 'resume'}{describeResume(step)}
                   {:else}<span class="quiet">{step.kind}</span>
                     {step.name}{repetitions(step)}{/if}
-                  {#if step.result && isResultShown(step)}<code class="quiet">{step.result}</code
-                    >{/if}
+                  {#if step.result && isResultShown(step)}<code class="quiet">
+                      {step.result}
+                    </code>{/if}
                 </span>
                 <span>
                   {#if step.kind !== 'resume'}<span
-                      class:failed={step.state === 'failed'}
-                      class:moving={step.state === 'running'}>{step.state}</span
-                    >{/if}
+                      class={{ failed: step.state === 'failed', moving: step.state === 'running' }}
+                    >
+                      {step.state}
+                    </span>{/if}
                   <span class="quiet">{timing(step)}</span>
                 </span>
               </li>
@@ -132,15 +134,18 @@
               <button
                 disabled={first === 0}
                 onclick={() => (turned = { run: run.id, from: Math.max(0, first - PAGE_STEPS) })}
-                >Earlier</button
               >
+                Earlier
+              </button>
               <button
                 disabled={next >= stepCount}
-                onclick={() => (turned = { run: run.id, from: next })}>Later</button
+                onclick={() => (turned = { run: run.id, from: next })}
               >
-              <button disabled={turned?.run !== run.id} onclick={() => (turned = undefined)}
-                >Latest</button
-              >
+                Later
+              </button>
+              <button disabled={turned?.run !== run.id} onclick={() => (turned = undefined)}>
+                Latest
+              </button>
             </p>
           {/if}
         {/snippet}

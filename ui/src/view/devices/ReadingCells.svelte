@@ -29,12 +29,9 @@
 </script>
 
 <span role="rowheader" class="name" title={reading?.description}>
-  <span class="slot"
-    >{#if alarm && priority}<PriorityMark
-        {priority}
-        unacknowledged={!alarm.acknowledged}
-      />{/if}</span
-  >
+  <span class="slot">
+    {#if alarm && priority}<PriorityMark {priority} unacknowledged={!alarm.acknowledged} />{/if}
+  </span>
   <span class="cut">{name}</span>
 </span>
 {#if scaled}
@@ -47,9 +44,9 @@
   </span>
 {/if}
 <span role="gridcell" class="value {shown?.trust}" title={shown?.hint || undefined}>
-  {#if shown?.glyph}<span class="mark {shown.trust}"
-      >{shown.glyph}<span class="sr-only">{shown.quality}</span></span
-    >{/if}
+  {#if shown?.glyph}<span class="mark {shown.trust}">
+      {shown.glyph}<span class="sr-only">{shown.quality}</span>
+    </span>{/if}
   {value}
 </span>
 <span role="gridcell" class="quiet">{shown?.unit}</span>

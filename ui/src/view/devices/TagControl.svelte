@@ -48,9 +48,9 @@
       {/if}
       <h3>{name}</h3>
       {#if action}
-        {#if probe.shown}<span data-testid="count"
-            >{probe.shown.value} <span class="quiet">so far</span></span
-          >{/if}
+        {#if probe.shown}<span data-testid="count">
+            {probe.shown.value} <span class="quiet">so far</span>
+          </span>{/if}
       {:else if reading && shown}
         {#if !isRampActive(reading.ramp)}
           <span class={shown.trust} title={shown.hint || undefined}>

@@ -104,7 +104,7 @@
 </script>
 
 <li data-kind={entry.kind}>
-  <span class="kind" class:pinned={entry.pinned}>
+  <span class={['kind', { pinned: entry.pinned }]}>
     <Icon name={icon} />
   </span>
   <div class="body">
@@ -126,22 +126,19 @@
     {:else if !isBrief}
       <p class="meta small quiet">
         {#each about as path (path)}
-          {@const to = routeTo(path)}
+          {const to = $derived(routeTo(path))}
           {#if to}<Link {page} {to}>{nameOf(path)}</Link>{:else}<span>{nameOf(path)}</span>{/if}
         {/each}
-        {#if trend}<Link {page} to={{ ...trend, page: 'trends', kiosk: '', past: '' }}
-            >Open the trend</Link
-          >{/if}
+        {#if trend}<Link {page} to={{ ...trend, page: 'trends', kiosk: '', past: '' }}>
+            Open the trend
+          </Link>{/if}
         {#if detail && !leadsWithDetail}<span>{detail}</span>{/if}
       </p>
       {#if entry.earlier.length > 0}
         <details class="small quiet">
-          <summary
-            >Edited by {entry.writtenBy}, {formatMoment(
-              Number(entry.writtenUnixMs),
-              page.site.ms,
-            )}</summary
-          >
+          <summary>
+            Edited by {entry.writtenBy}, {formatMoment(Number(entry.writtenUnixMs), page.site.ms)}
+          </summary>
           {#each entry.earlier as version, index (index)}
             <p>
               Revision {index + 1} by {version.author}, {formatDate(Number(version.writtenUnixMs))}
@@ -161,8 +158,10 @@
           {on}
           name="unpin {entry.number}"
           send={unpin}
-          ondone={page.notes.refresh}>Unpin</OperationButton
+          ondone={page.notes.refresh}
         >
+          Unpin
+        </OperationButton>
       {/if}
       <button
         class="ghost icon"

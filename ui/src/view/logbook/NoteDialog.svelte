@@ -229,8 +229,10 @@
       disabled={draft.text.trim() === '' || bytes > TEXT_BYTES_MAX || isOutdated}
       needsLeader={false}
       primary
-      bind:this={button}>{isPending ? 'Saving …' : 'Save'}</OperationButton
+      bind:this={button}
     >
+      {isPending ? 'Saving …' : 'Save'}
+    </OperationButton>
     <button class="push" onclick={() => dialog?.close()}>Close</button>
   </div>
 </dialog>

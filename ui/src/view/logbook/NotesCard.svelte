@@ -43,10 +43,10 @@
 {:else}
   <QueryResult query={latest} subject="The list of notes">
     {#snippet children({ entries })}
-      {@const notes = [
+      {const notes = $derived([
         ...first,
         ...entries.filter((entry) => !first.some(({ number }) => number === entry.number)),
-      ]}
+      ])}
       {#if notes.length === 0}<Empty icon="note" title="No notes yet" />
       {:else}
         <ul>
@@ -57,9 +57,8 @@
   </QueryResult>
   <div class="toolbar">
     <AddNote {page} about={subjects.filter((path) => path.includes('/')).slice(0, SUBJECTS_MAX)} />
-    <span class="push"
-      ><Link {page} to={{ page: 'logbook', subject: subjects.join(',') }}>Open in Logbook</Link
-      ></span
-    >
+    <span class="push">
+      <Link {page} to={{ page: 'logbook', subject: subjects.join(',') }}>Open in Logbook</Link>
+    </span>
   </div>
 {/if}

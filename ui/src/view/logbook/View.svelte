@@ -153,20 +153,20 @@
     {/if}
     <Menu label={hasMenuFilter ? 'Filtered by time' : 'Filter and export'}>
       <span class="days">
-        <label
-          >From <input
+        <label>
+          From <input
             type="date"
             value={firstDay}
             onchange={(event) => page.address.go({ from: event.currentTarget.value })}
-          /></label
-        >
-        <label
-          >To <input
+          />
+        </label>
+        <label>
+          To <input
             type="date"
             value={lastDay}
             onchange={(event) => page.address.go({ to: event.currentTarget.value })}
-          /></label
-        >
+          />
+        </label>
       </span>
       <Check
         text="Since my last visit"
@@ -176,9 +176,9 @@
       <span class="export">
         <span class="quiet" role="status">{isExporting ? 'Exporting …' : ''}</span>
         <CsvFormat {page} />
-        <button class="ghost" disabled={!canExport} onclick={() => exportAll('csv')}
-          ><Icon name="download" />CSV</button
-        >
+        <button class="ghost" disabled={!canExport} onclick={() => exportAll('csv')}>
+          <Icon name="download" />CSV
+        </button>
         <button class="ghost" disabled={!canExport} onclick={() => exportAll('jsonl')}>
           <Icon name="download" />JSON lines
         </button>
@@ -201,10 +201,11 @@
           </h2>
           <ul class="card">
             {#each ofDay as item (`${item[0].kind} ${item[0].restore || item[0].number}`)}
-              {@const [entry] = item}
-              {@const isNew =
+              {const [entry] = $derived(item)}
+              {const isNew = $derived(
                 entry.writtenUnixMs > (lastVisitMs ?? Infinity) &&
-                entry.writtenBy !== page.operator.actor}
+                  entry.writtenBy !== page.operator.actor,
+              )}
               <Entry {page} {entry} rows={entry.restore ? item : undefined} {isNew} />
             {/each}
           </ul>

@@ -40,11 +40,11 @@
       <AlarmTable {page} {alarms} {limit} />
     {:else if !isRest}
       {#each shelved as { alarm, shelf } (alarm)}
-        {@const { displayName, source } = describeAlarm(alarm, page.config.site)}
+        {const { displayName, source } = $derived(describeAlarm(alarm, page.config.site))}
         <p>
-          <span class="quiet"
-            >{formatClock(Number((shelf?.untilUnixNs ?? 0n) / 1_000_000n)).slice(0, 5)}</span
-          >
+          <span class="quiet">
+            {formatClock(Number((shelf?.untilUnixNs ?? 0n) / 1_000_000n)).slice(0, 5)}
+          </span>
           {displayName} <span class="quiet">{source} will be unshelved</span>
         </p>
       {/each}

@@ -37,17 +37,17 @@
   );
 </script>
 
-<tr class:chosen={tag !== '' && page.address.route.subject === tag}>
-  <td
-    >{#if priority}<PriorityMark {priority} unacknowledged={!alarm.acknowledged} />{/if}</td
-  >
+<tr class={{ chosen: tag !== '' && page.address.route.subject === tag }}>
+  <td>
+    {#if priority}<PriorityMark {priority} unacknowledged={!alarm.acknowledged} />{/if}
+  </td>
   <td class="name">
-    {#if tag}<Link {page} to={phone.current ? { page: 'tags', subject: tag } : { subject: tag }}
-        ><b>{description.displayName}</b></Link
-      >{:else}<b>{description.displayName}</b>{/if}
+    {#if tag}<Link {page} to={phone.current ? { page: 'tags', subject: tag } : { subject: tag }}>
+        <b>{description.displayName}</b>
+      </Link>{:else}<b>{description.displayName}</b>{/if}
     <span class="quiet">{description.source}</span>
   </td>
-  <td class="figure" class:old={!isLive}>{tag ? (value ?? '—') : ''}</td>
+  <td class={['figure', { old: !isLive }]}>{tag ? (value ?? '—') : ''}</td>
   <td class="unit quiet">{tag ? formatUnit(alarm.unit) : ''}</td>
   <td class="limit">{alarm.active ? limit : `normal since ${formatMinute(alarm.sinceUnixNs)}`}</td>
   <td class="since quiet">{formatMinute(alarm.raisedUnixNs)}</td>

@@ -29,8 +29,7 @@
 </script>
 
 <div
-  class="row {trust}"
-  class:chosen={isChosen}
+  class={['row', trust, { chosen: isChosen }]}
   title={live.reading?.description ? `${tag}: ${live.reading.description}` : tag}
 >
   <span>

@@ -52,9 +52,9 @@
               <Link {page} to={{ page: 'runs', subject: `${run.id}` }}>{titleOfRun(run)}</Link>
               <span class="quiet">{run.program}</span>
             </span>
-            <time class="quiet"
-              >{formatWhen(toMs(run.endedUnixNs ?? run.requestedUnixNs), page.site.ms)}</time
-            >
+            <time class="quiet">
+              {formatWhen(toMs(run.endedUnixNs ?? run.requestedUnixNs), page.site.ms)}
+            </time>
             <RunState {run} />
           </li>
         {/each}

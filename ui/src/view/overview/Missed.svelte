@@ -30,9 +30,9 @@
   <section aria-label="Since you left">
     <p class="quiet small">
       Since you left at {formatTime(sinceMs)}: {missed.isTruncated ? 'at least ' : ''}{summary}.
-      <button aria-expanded={isOpen} onclick={() => (isOpen = !isOpen)}
-        >{isOpen ? 'Hide' : 'Show'}</button
-      >
+      <button aria-expanded={isOpen} onclick={() => (isOpen = !isOpen)}>
+        {isOpen ? 'Hide' : 'Show'}
+      </button>
     </p>
     {#if isOpen}
       <ol class="card">

@@ -65,7 +65,7 @@
               {differenceCount - differences.length} more tags differ.
             </p>{/if}
           {#if review?.name === name}
-            {@const decision = review.decision}
+            {const decision = $derived(review.decision)}
             <Review
               {page}
               title={decision === 'resume' ? 'Resume' : 'Stop'}
@@ -104,14 +104,18 @@
                 <GuardedButton
                   {page}
                   call="ResumeWork"
-                  onclick={() => (review = { name, decision: 'resume' })}>Resume …</GuardedButton
+                  onclick={() => (review = { name, decision: 'resume' })}
                 >
+                  Resume …
+                </GuardedButton>
               {/if}
               <GuardedButton
                 {page}
                 call="EndWork"
-                onclick={() => (review = { name, decision: 'end' })}>Stop …</GuardedButton
+                onclick={() => (review = { name, decision: 'end' })}
               >
+                Stop …
+              </GuardedButton>
             </div>
           {/if}
         </article>

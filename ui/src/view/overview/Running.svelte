@@ -45,18 +45,18 @@
     {#each actions as command (command.id)}
       <div class="card toolbar">
         <div class="action">
-          <Link {page} to={{ page: 'devices', subject: command.tag }}
-            ><b>{titleOf(command.tag, page.config.site)}</b></Link
-          >
+          <Link {page} to={{ page: 'devices', subject: command.tag }}>
+            <b>{titleOf(command.tag, page.config.site)}</b>
+          </Link>
           <span class="quiet">{command.tag.split('/')[1]}</span>
           <ActionStatus {page} {command} />
         </div>
         {#if page.isOperable}<StopButton {page} tag={command.tag} />{/if}
       </div>
     {/each}
-    {#if runs.length > RUNS_MAX}<Link {page} to={{ page: 'runs', tab: 'running' }}
-        >More runs are in progress</Link
-      >{/if}
+    {#if runs.length > RUNS_MAX}<Link {page} to={{ page: 'runs', tab: 'running' }}>
+        More runs are in progress
+      </Link>{/if}
     {#if query.error}<OutdatedNotice text="These runs may have ended." />{/if}
   </section>
 {/if}

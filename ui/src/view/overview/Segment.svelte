@@ -43,7 +43,7 @@
   const description = $derived(otherAlarm && describeLiveAlarm(otherAlarm, page.config.site));
 </script>
 
-<section class="card" class:dead={owner?.isDead} aria-label="Segment {segment.name}">
+<section class={['card', { dead: owner?.isDead }]} aria-label="Segment {segment.name}">
   <header>
     <h2>
       <Link {page} to={{ page: 'tags', filter: `${segment.name}/*` }}>{segment.name}</Link>

@@ -56,9 +56,9 @@
             height={placed.normal.height}
           />{/if}
         {#each drawn.gaps as gap, i (i)}
-          <rect class="gap" x={gap.left * 1000} width={Math.max(4, gap.width * 1000)} height="100"
-            ><title>{gap.why}</title></rect
-          >
+          <rect class="gap" x={gap.left * 1000} width={Math.max(4, gap.width * 1000)} height="100">
+            <title>{gap.why}</title>
+          </rect>
         {/each}
         <path d={drawn.line} transform={placed.transform} />
       </svg>

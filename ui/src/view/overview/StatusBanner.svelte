@@ -110,9 +110,8 @@
 </script>
 
 <section
-  class="card {status.kind}"
+  class={['card', status.kind, { steady: isSteady }]}
   aria-label="Site status"
-  class:steady={isSteady}
   {@attach showsAlarm(alarmName)}
 >
   {#if status.priority}
@@ -121,9 +120,9 @@
       unacknowledged={status.alarm?.acknowledged === false}
     />
   {:else if status.kind === 'normal'}
-    <svg viewBox="0 0 24 24" aria-hidden="true"
-      ><path d="M12 2.5a9.5 9.5 0 1 1-.01 0zM7.5 12.2l3.2 3.3 5.8-6.6" /></svg
-    >
+    <svg viewBox="0 0 24 24" aria-hidden="true">
+      <path d="M12 2.5a9.5 9.5 0 1 1-.01 0zM7.5 12.2l3.2 3.3 5.8-6.6" />
+    </svg>
   {:else}
     <span class="mark bad" aria-hidden="true">{status.kind === 'dead' ? '!' : '?'}</span>
   {/if}
@@ -134,9 +133,9 @@
       <p class="quiet">{status.context}</p>
     </div>
     {#if isExpanded || textHeight > shownHeight}
-      <button onclick={() => (isExpanded = !isExpanded)}
-        >{isExpanded ? 'Show less' : 'Show all'}</button
-      >
+      <button onclick={() => (isExpanded = !isExpanded)}>
+        {isExpanded ? 'Show less' : 'Show all'}
+      </button>
     {/if}
   </div>
   {#if alarm || target || hasPausedWork}
@@ -159,7 +158,7 @@
         {/if}
         <Acknowledge {page} {alarm} {comment} />
         {#if alarm.alarm !== alarmName}
-          {@const { displayName, source } = describeAlarm(alarm.alarm, page.config.site)}
+          {const { displayName, source } = $derived(describeAlarm(alarm.alarm, page.config.site))}
           <p class="quiet small commented">This comment is for {displayName}, {source}.</p>
         {/if}
       {/if}
@@ -170,9 +169,9 @@
       {:else if target === 'cluster'}
         <Link {page} to={{ page: 'cluster' }} class="button primary">Go to Cluster</Link>
       {:else if target}
-        <Link {page} to={{ page: 'devices', subject: target.path }} class="button primary"
-          ><span class="target">Go to {target.name}</span></Link
-        >
+        <Link {page} to={{ page: 'devices', subject: target.path }} class="button primary">
+          <span class="target">Go to {target.name}</span>
+        </Link>
       {/if}
     </div>
   {/if}

@@ -105,7 +105,7 @@
   <EmptyState {page} />
 {:else}
   <StatusBanner {page} onalarm={(alarm) => (bannerAlarm = alarm)} />
-  <div class="above" class:phone={phone.current} {@attach isReviewing && steadyHeight}>
+  <div class={['above', { phone: phone.current }]} {@attach isReviewing && steadyHeight}>
     <Missed {page} />
     {#if page.replayMs === undefined && !page.access.isRemote}<Running {page} />{/if}
     <!-- svelte-ignore a11y_no_static_element_interactions (keys bubble here from the links within) -->
@@ -119,12 +119,12 @@
           expandedTag={phone.current ? chosen : ''}
         />
       {/each}
-      {#if !site}<QueryResult query={page.config.query} subject="The site configuration"
-          >{#snippet children()}{/snippet}</QueryResult
-        >{/if}
+      {#if !site}<QueryResult query={page.config.query} subject="The site configuration">
+          {#snippet children()}{/snippet}
+        </QueryResult>{/if}
     </div>
   </div>
-  <div class="below" class:phone={phone.current}>
+  <div class={['below', { phone: phone.current }]}>
     <div class="alarms" {@attach isReviewing && steadyHeight}>
       <ActiveAlarms
         {page}

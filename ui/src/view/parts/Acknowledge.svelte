@@ -43,29 +43,33 @@
 </script>
 
 {#if alarm.acknowledged}
-  <span class="quiet"
-    >{alarm.acknowledgedBy ? `by ${alarm.acknowledgedBy} ${acknowledgedAt}` : acknowledgedAt}</span
-  >
-  {#if savedComment && !isCompact}<span class="remark" title={savedComment}>“{savedComment}”</span
-    >{/if}
+  <span class="quiet">
+    {alarm.acknowledgedBy ? `by ${alarm.acknowledgedBy} ${acknowledgedAt}` : acknowledgedAt}
+  </span>
+  {#if savedComment && !isCompact}<span class="remark" title={savedComment}>
+      “{savedComment}”
+    </span>{/if}
 {:else if !page.isOperable}
   <span class="quiet unseen">not yet</span>
 {:else}
   <span class="action">
-    {#if op?.error && !isCompact && !commented}<span class="error" role="alert">{op.error}</span
-      >{/if}
+    {#if op?.error && !isCompact && !commented}<span class="error" role="alert">
+        {op.error}
+      </span>{/if}
     <GuardedButton
       {page}
       call="AcknowledgeAlarm"
       on={responsePathsOf(alarm)}
       target="{alarm.alarm}#{alarm.occurrence}"
       disabled={isPending}
-      onclick={acknowledge}>Acknowledge</GuardedButton
+      onclick={acknowledge}
     >
+      Acknowledge
+    </GuardedButton>
     {#if comment === undefined && !page.access.denial('AcknowledgeAlarm', responsePathsOf(alarm))}
-      <button title="With a comment" disabled={isPending} onclick={() => (commented = alarm)}
-        ><Icon name="note" /><span class="sr-only">With a comment</span></button
-      >
+      <button title="With a comment" disabled={isPending} onclick={() => (commented = alarm)}>
+        <Icon name="note" /><span class="sr-only">With a comment</span>
+      </button>
     {/if}
   </span>
 {/if}

@@ -88,18 +88,18 @@
 
 <div class="array" data-testid="array">
   <div class="bar">
-    <span class="quiet"
-      >{array
+    <span class="quiet">
+      {array
         ? `${size} points, read at ${formatZonedClock(array.timeMs)}`
         : query.fetchedMs
           ? 'No array yet.'
-          : ''}</span
-    >
-    {#if page.isOperable}<button disabled={isMeasuring} onclick={measure}
-        >{isMeasuring ? 'Reading …' : 'Read now'}</button
-      >{/if}
+          : ''}
+    </span>
+    {#if page.isOperable}<button disabled={isMeasuring} onclick={measure}>
+        {isMeasuring ? 'Reading …' : 'Read now'}
+      </button>{/if}
   </div>
-  <div class:unreliable={live.shown?.trust !== 'good' || query.error}>
+  <div class={{ unreliable: live.shown?.trust !== 'good' || query.error }}>
     {#if curve}
       <div class="plot">
         <div class="y quiet">

@@ -7,13 +7,13 @@
   }: { text: string; checked: boolean; onchange: (checked: boolean) => void } = $props();
 </script>
 
-<label
-  ><input
+<label>
+  <input
     type="checkbox"
     {checked}
     onchange={(event) => onchange(event.currentTarget.checked)}
-  />{text}</label
->
+  />{text}
+</label>
 
 <style>
   label {

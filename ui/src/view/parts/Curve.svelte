@@ -27,20 +27,26 @@
   });
 </script>
 
-<svg class:small viewBox="0 0 1000 100" preserveAspectRatio="none" role="img" aria-label={label}>
-  {#if band}<rect class="normal" y={band.top} width="1000" height={band.height}
-      ><title>Normal</title></rect
-    >{/if}
+<svg
+  class={{ small }}
+  viewBox="0 0 1000 100"
+  preserveAspectRatio="none"
+  role="img"
+  aria-label={label}
+>
+  {#if band}<rect class="normal" y={band.top} width="1000" height={band.height}>
+      <title>Normal</title>
+    </rect>{/if}
   {#each curve.gaps as gap, i (i)}
-    <rect class="gap" x={gap.left * 1000} width={Math.max(2, gap.width * 1000)} y="-5" height="110"
-      ><title>{gap.why}</title></rect
-    >
+    <rect class="gap" x={gap.left * 1000} width={Math.max(2, gap.width * 1000)} y="-5" height="110">
+      <title>{gap.why}</title>
+    </rect>
   {/each}
   <path class="band" d={curve.band} />
   <path class="commanded" d={curve.commanded}><title>Setpoint</title></path>
-  {#if limitY >= 0 && limitY <= 100}<path class="limit" d="M0 {limitY}H1000"
-      ><title>Limit</title></path
-    >{/if}
+  {#if limitY >= 0 && limitY <= 100}<path class="limit" d="M0 {limitY}H1000">
+      <title>Limit</title>
+    </path>{/if}
   <path class="uncertain" d={curve.uncertain} />
   <path class="line" d={curve.line} />
 </svg>

@@ -21,8 +21,10 @@
     <button
       class="primary"
       disabled={!page.site.link.url}
-      onclick={() => page.moveTo(page.site.link.url)}>Open on the leader</button
+      onclick={() => page.moveTo(page.site.link.url)}
     >
+      Open on the leader
+    </button>
   </Empty>
 {:else}
   <p class="quiet">Loading …</p>

@@ -15,7 +15,7 @@
   let { page, id, placeholder, onkeydown, wraps = false, children }: Props = $props();
 </script>
 
-<div class="bar" class:wraps>
+<div class={['bar', { wraps }]}>
   <label for={id}>Filter</label>
   <input
     {id}

@@ -42,9 +42,11 @@
 </script>
 
 <button
-  class:primary
+  class={{ primary }}
   style:pointer-events={seen === current ? undefined : 'none'}
   disabled={disabled || !!denial}
   title={denial ?? title}
-  onclick={() => seen === current && onclick()}>{@render children()}</button
+  onclick={() => seen === current && onclick()}
 >
+  {@render children()}
+</button>

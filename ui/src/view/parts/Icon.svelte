@@ -8,8 +8,9 @@
   let { name, size = 16 }: { name: IconName; size?: number } = $props();
 </script>
 
-<svg viewBox="0 0 16 16" width={size} height={size} aria-hidden="true"><path d={ICONS[name]} /></svg
->
+<svg viewBox="0 0 16 16" width={size} height={size} aria-hidden="true">
+  <path d={ICONS[name]} />
+</svg>
 
 <style>
   svg {

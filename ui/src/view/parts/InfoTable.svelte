@@ -19,9 +19,9 @@
 
 <table aria-label={label}>
   <thead>
-    <tr
-      >{#each heads as head (head)}<th scope="col">{head}</th>{/each}</tr
-    >
+    <tr>
+      {#each heads as head (head)}<th scope="col">{head}</th>{/each}
+    </tr>
   </thead>
   <tbody>
     {#each rows as row (idOf(row))}<tr>{@render cells(row)}</tr>{/each}

@@ -19,9 +19,9 @@
 />
 
 <div class="menu" bind:this={menu}>
-  <button aria-expanded={isOpen} onclick={() => (isOpen = !isOpen)}
-    >{label}<Icon name="down" /></button
-  >
+  <button aria-expanded={isOpen} onclick={() => (isOpen = !isOpen)}>
+    {label}<Icon name="down" />
+  </button>
   {#if isOpen}<div class="card" role="group" aria-label={label}>{@render children()}</div>{/if}
 </div>
 

@@ -25,20 +25,19 @@
 </script>
 
 <svg
-  class="p{quiet ? 4 : priority}"
-  class:small
+  class={[`p${quiet ? 4 : priority}`, { small }]}
   viewBox="0 0 24 24"
   role="img"
   aria-label="{priorityName(priority)}{unacknowledged ? ', not acknowledged' : ''}"
 >
   {#if unacknowledged}
-    <g class="ring"
-      ><path d={shape} class="edge" stroke-width="9" /><path
+    <g class="ring">
+      <path d={shape} class="edge" stroke-width="9" /><path
         d={shape}
         class="gap"
         stroke-width="5"
-      /></g
-    >
+      />
+    </g>
   {/if}
   <path d={shape} class="area" />
   {#if !small}<text x="12" y={priority === 2 ? 17.5 : 16}>{priority}</text>{/if}

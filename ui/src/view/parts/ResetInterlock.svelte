@@ -9,7 +9,7 @@
 </script>
 
 {#if status?.state === 'latched' && canOperate(page)}
-  {@const interlock = status.name}
+  {const interlock = $derived(status.name)}
   <OperationButton
     {page}
     call="ResetInterlock"
@@ -19,6 +19,7 @@
     appears
     send={(id) =>
       page.client.operations.resetInterlock({ id, interlock, actor: page.operator.actor })}
-    >Reset</OperationButton
   >
+    Reset
+  </OperationButton>
 {/if}

@@ -98,8 +98,10 @@
       disabled={!canConfirm}
       primary
       {...buttonProps}
-      bind:this={button}>{title}</OperationButton
+      bind:this={button}
     >
+      {title}
+    </OperationButton>
     <button disabled={isPending} onclick={onclose}>{cancelText}</button>
   </div>
 </section>

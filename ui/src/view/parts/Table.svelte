@@ -162,12 +162,10 @@
 <!-- Renders rows from index `first`, in a group that starts at index `top`. -->
 {#snippet rowGroup(group: readonly Row[], first: number, top: number)}
   {#each group as row, i (idOf(row))}
-    {@const id = idOf(row)}
+    {const id = $derived(idOf(row))}
     <!-- svelte-ignore a11y_click_events_have_key_events, a11y_interactive_supports_focus (the grid has the focus and takes the keys) -->
     <div
-      class="row"
-      class:chosen={id === chosen}
-      class:ticked={ticked.includes(id)}
+      class={['row', { chosen: id === chosen, ticked: ticked.includes(id) }]}
       id="{idPrefix}-{id}"
       role="row"
       aria-rowindex={first + i + 2}
@@ -184,8 +182,7 @@
 {/snippet}
 
 <div
-  class="grid"
-  class:stacked={layout.isStacked}
+  class={['grid', { stacked: layout.isStacked }]}
   role="grid"
   tabindex="0"
   aria-label={label}
@@ -203,18 +200,20 @@
   style:--row-height="{rowHeight}px"
 >
   <span class="digits" aria-hidden="true" bind:clientWidth={tenDigitsWidth}>0000000000</span>
-  <div role="rowgroup" class="head" class:sr-only={layout.isStacked}>
+  <div role="rowgroup" class={['head', { 'sr-only': layout.isStacked }]}>
     <div role="row" aria-rowindex="1">
       {#each layout.shown as { name, title, isNumeric } (name)}
         <span
           role="columnheader"
-          class:figure={isNumeric}
+          class={{ figure: isNumeric }}
           aria-sort={sort === name ? 'ascending' : sort === `-${name}` ? 'descending' : undefined}
         >
           {#if onsort && !layout.isStacked}<button
               tabindex="-1"
-              onclick={() => (onsort(sort === name ? `-${name}` : name), focus())}>{title}</button
-            >{:else}{title}{/if}
+              onclick={() => (onsort(sort === name ? `-${name}` : name), focus())}
+            >
+              {title}
+            </button>{:else}{title}{/if}
         </span>
       {/each}
     </div>

@@ -11,9 +11,9 @@
 
 <div role="group" aria-label={label}>
   {#each options as { name, text } (name)}
-    <button type="button" aria-pressed={name === chosen} onclick={() => onchoose(name)}
-      >{text}</button
-    >
+    <button type="button" aria-pressed={name === chosen} onclick={() => onchoose(name)}>
+      {text}
+    </button>
   {/each}
 </div>
 

@@ -50,9 +50,9 @@
       onchange={(event) => onchange(Number(event.currentTarget.value))}
     >
       {#each candidates as time, index (time)}
-        <option value={time} selected={Math.abs(time - (value ?? 0)) < 1_000}
-          >{zoneLabel(time)} ({index ? 'second' : 'first'})</option
-        >
+        <option value={time} selected={Math.abs(time - (value ?? 0)) < 1_000}>
+          {zoneLabel(time)} ({index ? 'second' : 'first'})
+        </option>
       {/each}
     </select>
   {:else}

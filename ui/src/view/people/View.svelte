@@ -73,9 +73,9 @@
 
 {#snippet buttons(forms: (FormSpec | false)[])}
   <div class="buttons">
-    {#each forms.filter((each) => !!each) as each}<button onclick={() => open(each)}
-        >{each.verb}</button
-      >{/each}
+    {#each forms.filter((each) => !!each) as each}<button onclick={() => open(each)}>
+        {each.verb}
+      </button>{/each}
   </div>
 {/snippet}
 
@@ -89,9 +89,9 @@
     {#key form}
       <Panel title="{form.verb} {form.subject}">
         <p>{form.note}</p>
-        <Form title={form.verb} fields={[...form.fields, REASON]} {send}
-          ><button type="button" onclick={() => (form = undefined)}>Cancel</button></Form
-        >
+        <Form title={form.verb} fields={[...form.fields, REASON]} {send}>
+          <button type="button" onclick={() => (form = undefined)}>Cancel</button>
+        </Form>
       </Panel>
     {/key}
   {/if}
@@ -108,20 +108,18 @@
             {#snippet cells(user)}
               <th scope="row">{user.name}</th>
               <td data-head="Grants">{user.grants.join(', ')}</td>
-              <td data-head="Login"
-                >{user.disabled
+              <td data-head="Login">
+                {user.disabled
                   ? 'disabled'
                   : user.source !== 'local'
                     ? 'oidc'
                     : user.hasPassword
                       ? 'password'
-                      : 'tokens only'}</td
-              >
-              <td data-head="Actions"
-                >{@render buttons(
-                  userForms(user, access.isSession && user.name === access.name),
-                )}</td
-              >
+                      : 'tokens only'}
+              </td>
+              <td data-head="Actions">
+                {@render buttons(userForms(user, access.isSession && user.name === access.name))}
+              </td>
             {/snippet}
           </InfoTable>
         {/snippet}
@@ -164,9 +162,9 @@
           {#snippet cells(token)}
             <th scope="row">
               {token.label || 'session'}
-              <span class="quiet small"
-                >{token.tokenId === access.me?.tokenId ? 'this one' : token.tokenId}</span
-              >
+              <span class="quiet small">
+                {token.tokenId === access.me?.tokenId ? 'this one' : token.tokenId}
+              </span>
               <b>{token.exposed ? 'Exposed: revoke it' : ''}</b>
             </th>
             <td data-head="Owner">{token.person || 'site'}</td>

@@ -40,25 +40,24 @@
     idOf={tagOf}
   >
     {#snippet cells(row)}
-      {@const tag = tagOf(row)}
-      {@const labels = page.config.tagOf(tag)?.labels}
+      {const tag = $derived(tagOf(row))}
+      {const labels = $derived(page.config.tagOf(tag)?.labels)}
       <RowHead
         {page}
         {tag}
         checked={ticked?.includes(tag) ?? false}
         onchange={ontick && ((isTicked) => ontick(tag, isTicked))}
       />
-      <td data-head={saved}
-        ><b>{quantity(row.saved?.value, row.saved?.unit || page.config.tagOf(tag)?.unit, labels)}</b
-        ></td
-      >
+      <td data-head={saved}>
+        <b>{quantity(row.saved?.value, row.saved?.unit || page.config.tagOf(tag)?.unit, labels)}</b>
+      </td>
       <td data-head={current} class="value"><CurrentValue {page} {row} /></td>
       <td data-head="Difference">
         <div>
           {difference(row)}
-          {#if row.rampMs > 0n && !row.equal}<span class="chip"
-              >Ramp of {formatDuration(Number(row.rampMs))}</span
-            >{/if}
+          {#if row.rampMs > 0n && !row.equal}<span class="chip">
+              Ramp of {formatDuration(Number(row.rampMs))}
+            </span>{/if}
           {#if row.saved?.noWait}<span class="chip">No wait</span>{/if}
           {#if row.note}<p class="quiet">{row.note}</p>{/if}
           {#each row.warnings as warning, i (i)}<p><b>Warning:</b> {warning}.</p>{/each}

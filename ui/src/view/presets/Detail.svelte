@@ -74,7 +74,7 @@
     <h2 class="page-title">{title}</h2>
     {#if text}<p>{text}</p>{/if}
     {#if summary?.revision}
-      {@const { revision, author, timeUnixNs } = summary.revision}
+      {const { revision, author, timeUnixNs } = $derived(summary.revision)}
       <p class="quiet small">
         Revision {revision}, saved by {author} at {formatMoment(
           Number(timeUnixNs / 1_000_000n),
@@ -101,8 +101,10 @@
           >
             <option value="">the lab</option>
             {#each all.filter((preset) => preset !== summary) as preset (preset.name)}<option
-                value={preset.name}>{splitTitle(preset.name, preset.description).title}</option
-              >{/each}
+                value={preset.name}
+              >
+                {splitTitle(preset.name, preset.description).title}
+              </option>{/each}
           </select>
         </label>
         {#if page.isOperable}
@@ -118,9 +120,9 @@
           >
             <Icon name="edit" />Edit
           </OperationButton>
-          <GuardedButton {page} call="DeleteDocument" onclick={askToDelete}
-            ><Icon name="trash" />Delete …</GuardedButton
-          >
+          <GuardedButton {page} call="DeleteDocument" onclick={askToDelete}>
+            <Icon name="trash" />Delete …
+          </GuardedButton>
         {/if}
       </div>
     {/if}

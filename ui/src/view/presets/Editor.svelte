@@ -96,9 +96,9 @@
   onclose={close}
 >
   <div class="editor">
-    <label class="form-field"
-      >Description <input bind:value={description} placeholder="optional" /></label
-    >
+    <label class="form-field">
+      Description <input bind:value={description} placeholder="optional" />
+    </label>
     <InfoTable
       label="Rows"
       heads={['Tag', 'Value', 'Next row', 'Order']}
@@ -106,7 +106,7 @@
       idOf={({ tag }) => tag}
     >
       {#snippet cells(row)}
-        {@const { tag } = row}
+        {const { tag } = $derived(row)}
         <RowHead {page} {tag} />
         <td data-head="Value">
           <div>
@@ -152,8 +152,9 @@
             aria-label="Remove {tag}"
             disabled={rows.length === 1}
             onclick={() => (rows = rows.filter((other) => other !== row))}
-            ><Icon name="trash" /></button
           >
+            <Icon name="trash" />
+          </button>
         </td>
       {/snippet}
     </InfoTable>

@@ -53,13 +53,13 @@
       </span>
     </p>
     {#if isActive(restore) && page.isOperable}
-      <OperationButton {page} call="CancelRestore" name="cancel restore {restore.id}" send={cancel}
-        >Stop restore</OperationButton
-      >
+      <OperationButton {page} call="CancelRestore" name="cancel restore {restore.id}" send={cancel}>
+        Stop restore
+      </OperationButton>
     {:else if onundo && (isLatest || showsRows) && canOperate(page)}
-      <GuardedButton {page} call="StartRestore" onclick={onundo}
-        ><Icon name="undo" />{restore.undo ? 'Reverse this undo' : 'Undo this restore'} …</GuardedButton
-      >
+      <GuardedButton {page} call="StartRestore" onclick={onundo}>
+        <Icon name="undo" />{restore.undo ? 'Reverse this undo' : 'Undo this restore'} …
+      </GuardedButton>
     {/if}
   </div>
   {#if isRunning}<progress aria-label="Finished rows" max={restore.rows.length} value={doneCount}
@@ -73,17 +73,19 @@
       idOf={({ row }) => row?.tag ?? ''}
     >
       {#snippet cells(restored)}
-        {@const { tag = '', value, unit } = restored.row ?? {}}
-        {@const config = page.config.tagOf(tag)}
+        {const row = $derived(restored.row)}
+        {const tag = $derived(row?.tag ?? '')}
+        {const config = $derived(page.config.tagOf(tag))}
         <RowHead {page} {tag} />
         <td data-head="Before">{quantityBefore(restored, config)}</td>
-        <td data-head="Target"><b>{quantity(value, unit, config?.labels)}</b></td>
-        <td data-head="Result" class:quiet={!restored.commandId}>
+        <td data-head="Target"><b>{quantity(row?.value, row?.unit, config?.labels)}</b></td>
+        <td data-head="Result" class={{ quiet: !restored.commandId }}>
           <div>
             {#if hasSucceeded(restored)}<Icon name="check" />{/if}
             {describeRow(restored, isRunning)}
-            {#if restored.ramp}<Link {page} to={{ page: 'tags', subject: tag }}>Open the ramp</Link
-              >{/if}
+            {#if restored.ramp}<Link {page} to={{ page: 'tags', subject: tag }}>
+                Open the ramp
+              </Link>{/if}
           </div>
         </td>
       {/snippet}

@@ -74,8 +74,9 @@
             {:else}
               {#if warnedCount > 0}<b>Read the warnings of {countRows(warnedCount)} first.</b>{/if}
               The rows are written in this order, and the first failure stops the rest.
-              {#if rampMs(chosen) > 0}<b>The ramps take about {formatDuration(rampMs(chosen))}.</b
-                >{/if}
+              {#if rampMs(chosen) > 0}<b>
+                  The ramps take about {formatDuration(rampMs(chosen))}.
+                </b>{/if}
               You can close this page, and undo the restore later.
             {/if}
           </span>

@@ -121,7 +121,7 @@
   }
 </script>
 
-<div class="keys" onkeydowncapture={keepOnEscape}>
+<div class="keys" role="presentation" onkeydowncapture={keepOnEscape}>
   <Review
     {page}
     call="SavePreset"
@@ -132,9 +132,9 @@
   >
     <div class="form">
       <div class="fields">
-        {#if !existing}<label class="form-field"
-            >Name <input bind:value={typedName} placeholder="such as Night shift" /></label
-          >{/if}
+        {#if !existing}<label class="form-field">
+            Name <input bind:value={typedName} placeholder="such as Night shift" />
+          </label>{/if}
         <label class="form-field">
           Description
           <input
@@ -161,10 +161,10 @@
           Commands and programs call it <code>{name}</code>.
         </p>{/if}
       {#if captured?.revision}<p>
-          <b
-            >This replaces revision {captured.revision} of {name}{replacedAuthor &&
-              `, which ${replacedAuthor} has saved`}.</b
-          > Its rows keep their order.
+          <b>
+            This replaces revision {captured.revision} of {name}{replacedAuthor &&
+              `, which ${replacedAuthor} has saved`}.
+          </b> Its rows keep their order.
         </p>
       {:else}<p class="quiet">
           A restore switches outputs off, then writes the other values, and then switches outputs
@@ -181,9 +181,9 @@
             value={atMs}
             onchange={(ms) => (atMs = ms)}
           />{/if}
-        <span class="push quiet" role="status"
-          >{isLoading ? 'Reading …' : countRows(rows.length)}</span
-        >
+        <span class="push quiet" role="status">
+          {isLoading ? 'Reading …' : countRows(rows.length)}
+        </span>
         <button class="ghost" onclick={() => (attempt += 1)}>Read again</button>
       </div>
       {#if error}<p class="error-text" role="alert">{error}</p>{/if}
@@ -202,9 +202,9 @@
                 checked={!unticked[tag]}
                 onchange={(isTicked) => (unticked[tag] = !isTicked)}
               />
-              <td data-head="Value"
-                ><b>{quantity(value, unit, page.config.tagOf(tag)?.labels)}</b></td
-              >
+              <td data-head="Value">
+                <b>{quantity(value, unit, page.config.tagOf(tag)?.labels)}</b>
+              </td>
             {/snippet}
           </InfoTable>
         </div>

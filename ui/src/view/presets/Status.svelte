@@ -67,7 +67,7 @@
       {#snippet children(rows)}
         {#if typeof rows === 'string'}<p class="error-text">{rows}</p>
         {:else}
-          {@const count = rows.filter(({ equal }) => !equal).length}
+          {const count = $derived(rows.filter(({ equal }) => !equal).length)}
           <div class="toolbar">
             <b>
               {#if count > 0}{count} of {countRows(rows.length)}
@@ -83,8 +83,9 @@
               >
                 <Icon name="play" />Restore …
               </GuardedButton>
-            {:else if page.isOperable}<span class="quiet">A phone cannot restore presets.</span
-              >{/if}
+            {:else if page.isOperable}<span class="quiet">
+                A phone cannot restore presets.
+              </span>{/if}
           </div>
           <Comparison {page} {rows} current={other || 'Current'} />
         {/if}
@@ -96,8 +97,10 @@
       {#snippet children(all)}
         <ul aria-label="Restores">
           {#each all.filter((restore) => !isBrief || restore === latest || isActive(restore)) as restore (restore.id)}
-            {@const isOpen = isActive(restore) || (restore === latest && !isBrief)}
-            {@const onundo = review === undefined ? () => (review = restore.id) : undefined}
+            {const isOpen = $derived(isActive(restore) || (restore === latest && !isBrief))}
+            {const onundo = $derived(
+              review === undefined ? () => (review = restore.id) : undefined,
+            )}
             <Progress {page} {restore} {isOpen} isLatest={restore === latest} {onundo} />
           {/each}
         </ul>

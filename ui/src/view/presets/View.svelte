@@ -67,20 +67,20 @@
 
 {#snippet newButton()}
   {#if page.isOperable}
-    <GuardedButton {page} call="SavePreset" primary={!chosen} onclick={() => (isCreating = true)}
-      ><Icon name="plus" />New preset</GuardedButton
-    >
+    <GuardedButton {page} call="SavePreset" primary={!chosen} onclick={() => (isCreating = true)}>
+      <Icon name="plus" />New preset
+    </GuardedButton>
   {/if}
 {/snippet}
 
 <QueryResult {query} subject="The list of presets">
   {#snippet children(all)}
-    <div class="presets" class:has-list={all.length > 0}>
+    <div class={['presets', { 'has-list': all.length > 0 }]}>
       {#if all.length > 0}
         <nav aria-label="Presets">
           {@render newButton()}
           {#each all as { name, description, rowCount } (name)}
-            {@const { title, text } = splitTitle(name, description)}
+            {const { title, text } = $derived(splitTitle(name, description))}
             <Link
               {page}
               to={{ subject: name, tab: '' }}

@@ -69,15 +69,15 @@
       <Link {page} to={{ page: 'runs', subject: `${run.id}` }}><b>{titleOfRun(run)}</b></Link>
     </p>
     <p class="step" title={activity} data-testid="step">
-      <b
-        >{run.state === 'starting'
+      <b>
+        {run.state === 'starting'
           ? 'Starting'
           : isStopping
             ? 'Stopping'
             : run.pausedBecause
               ? 'Paused'
-              : 'Running'}</b
-      >
+              : 'Running'}
+      </b>
       {activity}
     </p>
     <p class="quiet small">

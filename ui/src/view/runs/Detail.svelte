@@ -76,7 +76,7 @@
 
 {#snippet downloads(record: RunRecord)}
   {#each FORMATS as [format, text] (format)}
-    {@const name = `Download ${record.id} ${format}`}
+    {const name = $derived(`Download ${record.id} ${format}`)}
     <OperationButton
       {page}
       call="DownloadRun"
@@ -101,18 +101,18 @@
         {#if hasBegun}<CsvFormat {page} />{@render downloads(run)}{/if}
         {#if !hasEnded(run)}<StopRun {page} {run} {onchange} />
         {:else if programOf(run) && canOperate(page)}
-          <GuardedButton {page} call="StartRun" on={pathOf(run)} onclick={() => (repeated = run)}
-            >Run again …</GuardedButton
-          >
+          <GuardedButton {page} call="StartRun" on={pathOf(run)} onclick={() => (repeated = run)}>
+            Run again …
+          </GuardedButton>
         {/if}
       </div>
     {/if}
   </div>
   {#if runs.length === 1}
-    {@const description = programOf(run)?.description}
+    {const description = $derived(programOf(run)?.description)}
     {#if description}<p class="quiet">{description}</p>{/if}
     {#if isActive(run) && run.program}<RunProgress {page} {run} />{/if}
-    {#if run.message}<p class="note" class:failed={run.state === 'failed'}>{run.message}</p>{/if}
+    {#if run.message}<p class={['note', { failed: run.state === 'failed' }]}>{run.message}</p>{/if}
     {#if run.pausedBecause}<p class="note">
         Paused: {run.pausedBecause}. Resume or stop it on the Overview.
       </p>{/if}
@@ -162,7 +162,7 @@
   {/if}
 {/if}
 {#if repeated}
-  {@const program = programOf(repeated)}
+  {const program = $derived(programOf(repeated))}
   {#if program}<RunForm {page} {program} run={repeated} onclose={closeForm} />{/if}
 {/if}
 

@@ -55,8 +55,10 @@
         requestId,
         actor: page.operator.actor,
       })}
-    ondone={onchange}><Icon name={icon} />{text}</OperationButton
+    ondone={onchange}
   >
+    <Icon name={icon} />{text}
+  </OperationButton>
 {/snippet}
 
 {#if queue.length > 0 || pauseCause}
@@ -72,12 +74,14 @@
         {on}
         name="Pause {on}"
         send={(id) => setPaused(true, id)}
-        ondone={onchange}><Icon name="pause" />Pause</OperationButton
+        ondone={onchange}
       >
+        <Icon name="pause" />Pause
+      </OperationButton>
     {:else if pauseCause && canOperate(page)}
-      <GuardedButton {page} call="SetQueuePaused" {on} onclick={() => (isResuming = true)}
-        ><Icon name="play" />Resume …</GuardedButton
-      >
+      <GuardedButton {page} call="SetQueuePaused" {on} onclick={() => (isResuming = true)}>
+        <Icon name="play" />Resume …
+      </GuardedButton>
     {/if}
   </div>
   {#if pauseCause}<p class="cause" data-testid="pause-cause">{pauseCause}</p>{/if}
@@ -87,24 +91,24 @@
         <details>
           <summary>
             <span class="quiet">{run.position}</span>
-            <span
-              >{titleOfRun(run)}<span class="quiet small parameters"
-                >{summarizeParameters(run, page.config.site)}</span
-              ></span
-            >
+            <span>
+              {titleOfRun(run)}<span class="quiet small parameters">
+                {summarizeParameters(run, page.config.site)}
+              </span>
+            </span>
             <Icon name="more" />
           </summary>
           <div class="toolbar">
             {#if canOperate(page)}
-              <GuardedButton {page} call="EditRun" {on} onclick={() => (edited = run)}
-                >Edit …</GuardedButton
-              >
+              <GuardedButton {page} call="EditRun" {on} onclick={() => (edited = run)}>
+                Edit …
+              </GuardedButton>
               {@render move(run, run.position - 1, 'Up', 'up')}
               {@render move(run, run.position + 1, 'Down', 'down')}
               {#if run.position > 2}{@render move(run, 1, 'Next', 'play')}{/if}
-            {:else}<Link {page} to={{ page: 'runs', subject: `${run.id}` }} class="button"
-                >Show</Link
-              >{/if}
+            {:else}<Link {page} to={{ page: 'runs', subject: `${run.id}` }} class="button">
+                Show
+              </Link>{/if}
             <StopRun {page} {run} {onchange} />
           </div>
         </details>
@@ -112,9 +116,9 @@
     {/each}
   </ol>
   {#if queue.length > SHOWN_MAX}
-    <button class="ghost" onclick={() => (isExpanded = !isExpanded)}
-      >{isExpanded ? 'Show fewer' : `Show all ${queue.length}`}</button
-    >
+    <button class="ghost" onclick={() => (isExpanded = !isExpanded)}>
+      {isExpanded ? 'Show fewer' : `Show all ${queue.length}`}
+    </button>
   {/if}
 {/if}
 {#if edited}<RunForm {page} {program} run={edited} isEdit onclose={close} />{/if}

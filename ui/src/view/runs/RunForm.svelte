@@ -183,12 +183,12 @@
         <h2>{title}</h2>
         {#if program.description}<p class="quiet">{program.description}</p>{/if}
       </div>
-      <label class="form-field"
-        >Label <input bind:value={draft.label} placeholder="optional, such as the sample" /></label
-      >
+      <label class="form-field">
+        Label <input bind:value={draft.label} placeholder="optional, such as the sample" />
+      </label>
       {#each draft.fields as field, index (field.parameter.name)}
-        {@const { parameter, choices, isFixed } = field}
-        {@const limits = choices.length > 0 ? '' : describeLimits(parameter)}
+        {const { parameter, choices, isFixed } = $derived(field)}
+        {const limits = $derived(choices.length > 0 ? '' : describeLimits(parameter))}
         <ParameterField
           title={field.title}
           unit={parameter.unit}

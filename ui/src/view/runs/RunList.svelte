@@ -75,13 +75,13 @@
   </div>
   {#if query.error}<p class="error-text" role="alert">{query.error}</p>
   {:else if query.data}
-    {@const { runs, nextBeforeId } = query.data}
+    {const { runs, nextBeforeId } = $derived(query.data)}
     <ul>
       {#each runs as run (run.id)}
-        {@const id = `${run.id}`}
-        {@const isShown = shown.includes(id)}
-        {@const atMs = toMs(run.startedUnixNs ?? run.requestedUnixNs)}
-        <li class:shown={isShown}>
+        {const id = $derived(`${run.id}`)}
+        {const isShown = $derived(shown.includes(id))}
+        {const atMs = $derived(toMs(run.startedUnixNs ?? run.requestedUnixNs))}
+        <li class={{ shown: isShown }}>
           <label title="Overlay">
             <input
               type="checkbox"
@@ -104,12 +104,12 @@
     </ul>
     {#if turned.length > 0 || nextBeforeId > 0n}
       <div class="toolbar">
-        <button disabled={turned.length === 0} onclick={() => (turned = turned.slice(0, -1))}
-          >Newer</button
-        >
-        <button disabled={nextBeforeId === 0n} onclick={() => (turned = [...turned, nextBeforeId])}
-          >Older</button
-        >
+        <button disabled={turned.length === 0} onclick={() => (turned = turned.slice(0, -1))}>
+          Newer
+        </button>
+        <button disabled={nextBeforeId === 0n} onclick={() => (turned = [...turned, nextBeforeId])}>
+          Older
+        </button>
       </div>
     {/if}
   {:else}<p class="quiet">Loading …</p>{/if}

@@ -115,9 +115,9 @@
       <option value="">{counter}</option>
     </select>
     <Check text="Log" checked={chosen.isLog} onchange={(checked) => (chosen.isLog = checked)} />
-    {#if runs.length === 1}<span class="quiet small push" data-testid="rows"
-        >{formatInteger(layout.data?.rowCount ?? 0)} rows</span
-      >{/if}
+    {#if runs.length === 1}<span class="quiet small push" data-testid="rows">
+        {formatInteger(layout.data?.rowCount ?? 0)} rows
+      </span>{/if}
   </div>
   {#if y.array}
     <div class="row">
@@ -153,9 +153,9 @@
     icon="trend"
     title={layout.data.rowCount > 0n ? 'No numbers to plot' : isOver ? 'No rows' : 'No rows yet'}
   >
-    {#if layout.data.rowCount === 0n}<span
-        >A program adds a row with <code>self.record(…)</code>.</span
-      >{/if}
+    {#if layout.data.rowCount === 0n}<span>
+        A program adds a row with <code>self.record(…)</code>.
+      </span>{/if}
   </Empty>
 {:else if !error}<p class="quiet">Loading …</p>{/if}
 {#if error}<p class="error-text" role="alert">The plot may be incomplete: {error}</p>{/if}

@@ -8,11 +8,14 @@
 </script>
 
 <span
-  class="chip small"
-  class:active={isActive(run) && !run.pausedBecause}
-  class:failed={run.state === 'failed'}
-  data-testid="run-state">{run.pausedBecause ? 'Paused' : capitalised(run.state)}</span
+  class={[
+    'chip small',
+    { active: isActive(run) && !run.pausedBecause, failed: run.state === 'failed' },
+  ]}
+  data-testid="run-state"
 >
+  {run.pausedBecause ? 'Paused' : capitalised(run.state)}
+</span>
 
 <style>
   span {

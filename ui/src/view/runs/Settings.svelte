@@ -37,7 +37,7 @@
 
 <QueryResult {query} subject="The settings">
   {#snippet children(all)}
-    {@const rows = all.filter(([tag]) => tag.includes(filter.trim()))}
+    {const rows = $derived(all.filter(([tag]) => tag.includes(filter.trim())))}
     {#if all.length > SHOWN_MAX}<input
         type="search"
         aria-label="Filter the settings"

@@ -63,7 +63,9 @@
       on={tag}
       name="Select {tag}"
       send={select}
-      ondone={query.start}>Select</OperationButton
+      ondone={query.start}
     >
+      Select
+    </OperationButton>
   </div>
 {/if}

@@ -35,12 +35,12 @@
 </script>
 
 {#if page.isOperable}
-  <GuardedButton {page} call="StopRun" {on} onclick={() => (asked = run)}
-    >{verbOf(run)} …</GuardedButton
-  >
+  <GuardedButton {page} call="StopRun" {on} onclick={() => (asked = run)}>
+    {verbOf(run)} …
+  </GuardedButton>
 {/if}
 {#if asked}
-  {@const { id, program, state } = asked}
+  {const { id, program, state } = $derived(asked)}
   <Dialog label="{verbOf(asked)} run {id}" onclose={close}>
     <Review
       {page}

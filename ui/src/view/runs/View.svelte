@@ -108,9 +108,9 @@
           {:else if ids.length > 0}<p class="card quiet">{chosen.error || 'Loading …'}</p>
           {:else}
             <div class="card">
-              <Empty icon="play" title="No runs yet"
-                >Start a program to see its steps and its data here.</Empty
-              >
+              <Empty icon="play" title="No runs yet">
+                Start a program to see its steps and its data here.
+              </Empty>
             </div>
           {/if}
         </div>

@@ -83,9 +83,9 @@
     <p role="status">Added to “{screens.loaded.get(savedName)?.screen.title || savedName}”.</p>
     <div class="toolbar">
       {#if page.address.route.screen !== savedName}
-        <Link {page} to={{ page: 'screens', screen: savedName }} class="button primary"
-          >Open the screen</Link
-        >
+        <Link {page} to={{ page: 'screens', screen: savedName }} class="button primary">
+          Open the screen
+        </Link>
       {/if}
       <button onclick={onclose} {@attach (button) => button.focus()}>Done</button>
     </div>
@@ -104,15 +104,15 @@
         <label class="form-field">
           Screen
           <select bind:value={name} data-focus={name ? '' : undefined}>
-            {#each screens.all as summary (summary.name)}<option value={summary.name}
-                >{screenTitle(summary)}</option
-              >{/each}
+            {#each screens.all as summary (summary.name)}<option value={summary.name}>
+                {screenTitle(summary)}
+              </option>{/each}
             <option value="">New screen …</option>
           </select>
         </label>
-        {#if !name}<label class="form-field"
-            >Title of the new screen <input bind:value={title} required data-focus /></label
-          >{/if}
+        {#if !name}<label class="form-field">
+            Title of the new screen <input bind:value={title} required data-focus />
+          </label>{/if}
       </fieldset>
       {#if saver.error}<p class="error-text" role="alert">
           {saver.error.code}
@@ -120,9 +120,9 @@
           {saver.error.remedy}
         </p>{/if}
       <div class="toolbar">
-        <button class="primary" disabled={saver.isPending}
-          >{saver.isPending ? 'Adding …' : saver.error ? 'Try again' : 'Add'}</button
-        >
+        <button class="primary" disabled={saver.isPending}>
+          {saver.isPending ? 'Adding …' : saver.error ? 'Try again' : 'Add'}
+        </button>
         <button type="button" onclick={onclose}>Cancel</button>
       </div>
     </form>

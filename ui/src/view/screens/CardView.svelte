@@ -44,7 +44,7 @@
 {#if type === 'heading' && !missing}
   <h3 class="section">{card.text}</h3>
 {:else}
-  <article class="card" class:faulty={unknown.length > 0} aria-label={title}>
+  <article class={['card', { faulty: unknown.length > 0 }]} aria-label={title}>
     {#if hasHeader}
       <header>
         {#if tag}<AlarmMark {page} {tag} />{/if}

@@ -21,9 +21,9 @@
 <dialog aria-label={title} {onclose} onkeydown={(event) => event.stopPropagation()} {@attach open}>
   <div class="toolbar">
     <h2>{title}</h2>
-    <button class="ghost icon push" aria-label="Close" onclick={onclose}
-      ><Icon name="close" /></button
-    >
+    <button class="ghost icon push" aria-label="Close" onclick={onclose}>
+      <Icon name="close" />
+    </button>
   </div>
   {@render children()}
 </dialog>

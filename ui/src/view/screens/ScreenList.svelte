@@ -48,8 +48,10 @@
       call="SaveScreen"
       on={ANYWHERE}
       name="restore screen {deleted.name}"
-      send={restore}>Undo</OperationButton
+      send={restore}
     >
+      Undo
+    </OperationButton>
   </div>
 {/if}
 {#if screens.all.length === 0}

@@ -93,9 +93,9 @@
 <svelte:window onpointerdown={({ clientX: x, clientY: y }) => (pointer = { x, y })} />
 
 {#if tab === 'edit' && page.isOperable && (stored || storedDraft(page, name))}
-  <Editors {page}
-    >{#snippet children({ ScreenEditor })}<ScreenEditor {page} {name} />{/snippet}</Editors
-  >
+  <Editors {page}>
+    {#snippet children({ ScreenEditor })}<ScreenEditor {page} {name} />{/snippet}
+  </Editors>
 {:else if revision === 0n}
   <Empty icon="screen" title="There is no screen named “{name}”">
     {#if hasDraft}<button onclick={edit}>Open my unsaved draft</button>{/if}
@@ -115,9 +115,10 @@
     {#if hasPlots}<ScreenPeriod {page} />{/if}
     {#if page.isOperable}
       {#if hasDraft}<span class="quiet">You have unsaved changes.</span>{/if}
-      <GuardedButton {page} call="SaveScreen" on={ANYWHERE} onclick={edit}
-        ><Icon name="edit" /> {hasDraft ? 'Continue editing' : 'Edit'}</GuardedButton
-      >
+      <GuardedButton {page} call="SaveScreen" on={ANYWHERE} onclick={edit}>
+        <Icon name="edit" />
+        {hasDraft ? 'Continue editing' : 'Edit'}
+      </GuardedButton>
     {/if}
   </div>
   {#if revision > stored.revision && query.error}<OutdatedNotice
@@ -125,7 +126,7 @@
     />{/if}
   <div>
     {#if subject}
-      <aside aria-label="Selected tag" class:left={place.isLeft} class:top={place.isTop}>
+      <aside aria-label="Selected tag" class={{ left: place.isLeft, top: place.isTop }}>
         <SetpointPanel {page} tag={subject} onleave={close} onclose={close} bind:this={panel} />
       </aside>
     {/if}

@@ -15,12 +15,12 @@
 </script>
 
 {#if zoom}
-  <span class="quiet" role="status"
-    >Plots: {formatMoment(zoom.from, nowMs)} to {formatMoment(zoom.to, zoom.from)}</span
-  >
-  <button class="primary" onclick={() => page.address.go(zoomRoute(undefined))}
-    ><Icon name="play" />Resume live</button
-  >
+  <span class="quiet" role="status">
+    Plots: {formatMoment(zoom.from, nowMs)} to {formatMoment(zoom.to, zoom.from)}
+  </span>
+  <button class="primary" onclick={() => page.address.go(zoomRoute(undefined))}>
+    <Icon name="play" />Resume live
+  </button>
 {/if}
 <PeriodSelect
   span={zoom ?? { from: nowMs - lengthOf(route, windowNamed('').ms), to: nowMs }}

@@ -49,9 +49,9 @@
       {#if name}
         {#key name}<ScreenPage {page} {name} />{/key}
       {:else if route.tab === 'new' && page.isOperable}
-        <Editors {page}
-          >{#snippet children({ ScreenEditor })}<ScreenEditor {page} name="" />{/snippet}</Editors
-        >
+        <Editors {page}>
+          {#snippet children({ ScreenEditor })}<ScreenEditor {page} name="" />{/snippet}
+        </Editors>
       {:else}
         <ScreenList {page} />
       {/if}

@@ -15,16 +15,16 @@
   <p data-testid="action-progress">
     {#if command.stopRequestedBy}<b>{command.stopRequestedBy} is stopping it.</b>{/if}
     {command.progress}
-    <span class="quiet small"
-      >Started by {command.actor}, {formatAge(Math.max(0, page.site.ms - startOf(command)))} ago</span
-    >
+    <span class="quiet small">
+      Started by {command.actor}, {formatAge(Math.max(0, page.site.ms - startOf(command)))} ago
+    </span>
   </p>
 {:else if command.resultJson}
   <div>
     <Facts label="Result" rows={resultRows(command.resultJson)} />
-    <span class="quiet small"
-      >Called by {command.actor} at {formatMoment(startOf(command), page.site.ms)}</span
-    >
+    <span class="quiet small">
+      Called by {command.actor} at {formatMoment(startOf(command), page.site.ms)}
+    </span>
   </div>
 {/if}
 

@@ -59,8 +59,10 @@
     disabled={adopt && live.shown?.trust !== 'good'}
     send={(id) =>
       page.client.operations.confirmHold({ id, tag, adopt, actor: page.operator.actor })}
-    ondone={onchange}>{text}</OperationButton
+    ondone={onchange}
   >
+    {text}
+  </OperationButton>
 {/snippet}
 {#if reading.hold}
   <div class="actions">
@@ -92,9 +94,9 @@
     </p>
     {#if about === 'interlock'}
       <p class="quiet">
-        Restore its required condition. <Link {page} to={{ page: 'devices', subject: tag }}
-          >All interlocks of {tag.split('/')[1]}</Link
-        >
+        Restore its required condition. <Link {page} to={{ page: 'devices', subject: tag }}>
+          All interlocks of {tag.split('/')[1]}
+        </Link>
       </p>
     {:else if remedy}<p class="quiet">{remedy}</p>{/if}
   </div>

@@ -236,9 +236,9 @@
         onchoose={propose}
       />
     {:else if !needsInput}
-      <button class="primary" disabled={!isEnabled} data-entry onclick={() => propose()}
-        >Call</button
-      >
+      <button class="primary" disabled={!isEnabled} data-entry onclick={() => propose()}>
+        Call
+      </button>
     {:else}
       <button class="primary" disabled={!isEnabled} onclick={start}>
         {kind === 'action' ? 'Call …' : isRamping ? 'New target …' : flow ? 'Set again' : 'Set …'}
@@ -248,18 +248,17 @@
       <button onclick={() => proposeSafe()}>Call the safe action</button>
     {/if}
     {#if safe && !page.access.denial('SetSetpoint', ANYWHERE)}
-      <button onclick={() => proposeSafe(editable(safe))}
-        >To the safe value, {formatSetpoint(safe, reading?.labels)}
-        {formatUnit(reading?.unit ?? '')}</button
-      >
+      <button onclick={() => proposeSafe(editable(safe))}>
+        To the safe value, {formatSetpoint(safe, reading?.labels)}
+        {formatUnit(reading?.unit ?? '')}
+      </button>
     {/if}
   </div>
 {/snippet}
 
 <!-- svelte-ignore a11y_no_noninteractive_element_interactions (keys bubble here from the fields within) -->
 <section
-  class="card"
-  class:compact
+  class={['card', { compact }]}
   aria-label={label}
   tabindex="-1"
   bind:this={panel}

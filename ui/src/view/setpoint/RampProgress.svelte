@@ -67,9 +67,10 @@
         ></b>{/if}
     </div>
     <div class="line quiet small">
-      <span>{ramp.start ? `from ${formatMeasured(ramp.start, reading)}` : ''}</span><span
-        >to {formatSetpoint(ramp.target)} {unit}</span
-      >
+      <span>{ramp.start ? `from ${formatMeasured(ramp.start, reading)}` : ''}</span><span>
+        to {formatSetpoint(ramp.target)}
+        {unit}
+      </span>
     </div>
     {#if page.isOperable}<div class="actions">
         {#each rampControls(ramp).filter(({ how }) => how !== RampSteer.RESUME || canOperate(page)) as { how, text, isEnabled } (how)}
@@ -80,8 +81,10 @@
             name={how === RampSteer.STOP ? stopName(tag) : `${text} ${tag}`}
             disabled={!isEnabled}
             needsLeader={how === RampSteer.RESUME}
-            send={(id) => steer(id, how)}>{text}</OperationButton
+            send={(id) => steer(id, how)}
           >
+            {text}
+          </OperationButton>
         {/each}
         <span class="beside">{@render beside?.()}</span>
       </div>{/if}

@@ -31,27 +31,29 @@
 
 <Panel title="Recent commands">
   {#if commands.length === 0}
-    <QueryResult query={page.commands.query} subject="The list of commands"
-      >{#snippet children()}<Empty
+    <QueryResult query={page.commands.query} subject="The list of commands">
+      {#snippet children()}<Empty
           icon="command"
           title={page.replayMs === undefined
             ? 'No commands yet'
             : 'No earlier commands are retained.'}
-          >Every setpoint and action is listed here, with its outcome.</Empty
-        >{/snippet}</QueryResult
-    >
+        >
+          Every setpoint and action is listed here, with its outcome.
+        </Empty>{/snippet}
+    </QueryResult>
   {:else}
     <ol>
       {#each commands as command (command.id)}
         <li title={[describeEnd(command), command.reason].filter(Boolean).join(' · ') || undefined}>
           <time class="quiet">{formatWhen(startOf(command), page.site.ms)}</time>
-          <Link {page} to={{ page: 'tags', subject: command.tag }}><Path path={command.tag} /></Link
-          >
+          <Link {page} to={{ page: 'tags', subject: command.tag }}>
+            <Path path={command.tag} />
+          </Link>
           <span class="outcome">
             {describeValue(command)}
-            <span class:failed={isTrouble(command)} class:moving={isPending(command)} class="state"
-              >{nameOfCommand(command)}</span
-            >
+            <span class={['state', { failed: isTrouble(command), moving: isPending(command) }]}>
+              {nameOfCommand(command)}
+            </span>
           </span>
           <span class="quiet">{command.actor}</span>
         </li>

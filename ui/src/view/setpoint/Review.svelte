@@ -140,8 +140,9 @@
           : ` with ${formatSetpoint(flow.value, reading.labels)} ${unit}`.trimEnd()}
       {:else}
         {step.fromText} →
-        <b>{`${formatSetpoint(flow.value, reading.labels)} ${unit}`.trim()}</b
-        >{#if step.delta}{' '}<span class="quiet">({step.delta})</span>{/if}
+        <b>
+          {`${formatSetpoint(flow.value, reading.labels)} ${unit}`.trim()}
+        </b>{#if step.delta}{' '}<span class="quiet">({step.delta})</span>{/if}
       {/if}
     </span>
     {#if page.operator.hasInternals}
@@ -174,7 +175,7 @@
       {#if !isToSafe}If they wear out the device’s memory, lengthen the tag’s ramp_interval.{/if}
     </p>
   {/if}
-  {#if shownOrigin}<p class="quiet" class:outdated={isConflict} data-testid="origin">
+  {#if shownOrigin}<p class={['quiet', { outdated: isConflict }]} data-testid="origin">
       Last set {shownOrigin}
     </p>{/if}
   {#if flow.kind === 'setpoint'}
@@ -210,9 +211,9 @@
     </button>
     {#if isConflict}<button onclick={restart}>Start from the current value</button>{/if}
     <button onclick={onback}>Back</button>
-    {#if otherDrafts > 0}<Link {page} to={{ page: 'commands' }} class="button"
-        >With {otherDrafts} more …</Link
-      >{/if}
+    {#if otherDrafts > 0}<Link {page} to={{ page: 'commands' }} class="button">
+        With {otherDrafts} more …
+      </Link>{/if}
   </div>
   <!--
     These can appear at any moment. They are below the buttons, so that they do not move them.

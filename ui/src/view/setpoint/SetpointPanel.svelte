@@ -64,9 +64,9 @@
           <div>{titleOf(tag, page.config.site)}</div>
           <span class="quiet small"><Path path={tag} /></span>
         </h2>
-        <button class="ghost icon" aria-label="Close the panel" onclick={onclose}
-          ><Icon name="close" /></button
-        >
+        <button class="ghost icon" aria-label="Close the panel" onclick={onclose}>
+          <Icon name="close" />
+        </button>
       </div>
       {#if !reading || !shown}
         <p class="quiet">{page.tags.loaded ? 'The site has no such tag.' : 'Not received yet.'}</p>
@@ -77,12 +77,13 @@
             {reading.description}
           </p>{/if}
         <p class="now {shown.trust}">
-          <span class="big" class:summary={reading.isArray} data-testid="chosen-value"
-            >{shown.value}</span
-          >
+          <span class={['big', { summary: reading.isArray }]} data-testid="chosen-value">
+            {shown.value}
+          </span>
           <span class="quiet">{shown.unit}</span>
-          {#if shown.glyph}<span class="mark {shown.trust}" aria-hidden="true">{shown.glyph}</span
-            >{/if}
+          {#if shown.glyph}<span class="mark {shown.trust}" aria-hidden="true">
+              {shown.glyph}
+            </span>{/if}
           <span class="quiet aside">{shown.quality} · {shown.age}</span>
         </p>
         {#if expression}
@@ -101,7 +102,7 @@
         {#if writable && !isAction}
           <dl>
             {#if reading.setpoint}
-              {@const origin = describeOrigin(reading.setpoint, page.site.ms)}
+              {const origin = $derived(describeOrigin(reading.setpoint, page.site.ms))}
               <dt>Setpoint</dt>
               <dd data-testid="setpoint">
                 {formatPresentSetpoint(reading)}

@@ -40,7 +40,7 @@
   </Steps>
   {#if isEndedByUser(command)}<p class="quiet">{describeEnd(command)}</p>
   {:else if error}
-    <div class="error" class:final={flow.finished}>
+    <div class={['error', { final: flow.finished }]}>
       <p>
         {#if error.code}<b>{error.code}</b>{/if}
         {error.message}

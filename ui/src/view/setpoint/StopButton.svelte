@@ -24,6 +24,6 @@
   }
 </script>
 
-<OperationButton {page} call="SteerRamp" on={tag} {name} {send} needsLeader={false}
-  >{page.operations.all.get(name)?.isPending ? 'Stopping …' : 'Stop'}</OperationButton
->
+<OperationButton {page} call="SteerRamp" on={tag} {name} {send} needsLeader={false}>
+  {page.operations.all.get(name)?.isPending ? 'Stopping …' : 'Stop'}
+</OperationButton>

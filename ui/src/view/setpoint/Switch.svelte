@@ -21,7 +21,7 @@
 
 <div class="switch">
   {#each ['on', 'off'] as const as state (state)}
-    {@const isCurrent = state === current}
+    {const isCurrent = $derived(state === current)}
     <button
       {disabled}
       aria-pressed={isCurrent}

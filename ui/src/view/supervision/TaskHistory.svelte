@@ -38,11 +38,12 @@
     <h3>Log</h3>
     <ol class="small" aria-label="Log">
       {#each log as line}
-        {@const ms = Number(line.timeUnixMs)}
+        {const ms = $derived(Number(line.timeUnixMs))}
         <li>
-          <span class="quiet" title={formatDate(ms)}
-            >{formatClock(ms)} {line.path.slice(path.length + 1)}</span
-          >
+          <span class="quiet" title={formatDate(ms)}>
+            {formatClock(ms)}
+            {line.path.slice(path.length + 1)}
+          </span>
           {#if line.level !== 'INFO'}<b>{line.level}</b>{/if}
           {line.text}
         </li>

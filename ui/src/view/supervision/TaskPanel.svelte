@@ -84,12 +84,12 @@
       {/if}
       <dt>Last failure</dt>
       <dd>
-        {describeFailure(task) || 'none'}{#if child.lastExit?.location}<br /><span class="quiet"
-            >{child.lastExit.location}</span
-          >{/if}
+        {describeFailure(task) || 'none'}{#if child.lastExit?.location}<br /><span class="quiet">
+            {child.lastExit.location}
+          </span>{/if}
       </dd>
       {#if child.mailbox}
-        {@const { depth, capacity, dropped } = child.mailbox}
+        {const { depth, capacity, dropped } = $derived(child.mailbox)}
         <dt>Mailbox</dt>
         <dd>
           {formatInteger(depth)} of {formatInteger(capacity)}{dropped > 0n
@@ -103,11 +103,13 @@
         {#each actions as action (action)}<GuardedButton
             {page}
             call="ControlChild"
-            onclick={() => (pending = action)}>{ACTION_LABELS[action]}</GuardedButton
-          >{/each}
+            onclick={() => (pending = action)}
+          >
+            {ACTION_LABELS[action]}
+          </GuardedButton>{/each}
         {#if pending}
           {#key pending}
-            {@const action = pending}
+            {const action = $derived(pending)}
             <Review
               {page}
               call="ControlChild"

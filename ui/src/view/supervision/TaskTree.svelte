@@ -72,14 +72,13 @@
   }
 </script>
 
-<div class="heads small quiet" class:sr-only={isNarrow} aria-hidden="true">
-  <span>Task</span><span>State</span><span class="age">For</span><span>Restarts</span><span
-    >Last failure</span
-  >
+<div class={['heads small quiet', { 'sr-only': isNarrow }]} aria-hidden="true">
+  <span>Task</span><span>State</span><span class="age">For</span><span>Restarts</span><span>
+    Last failure
+  </span>
 </div>
 <div
-  class="tree"
-  class:narrow={isNarrow}
+  class={['tree', { narrow: isNarrow }]}
   role="tree"
   tabindex="0"
   aria-label="Tasks"
@@ -92,11 +91,10 @@
 >
   <div role="none" class="all" style:height="{tasks.length * rowHeight}px">
     {#each tasks.slice(view.from, view.to) as task, i (task.id)}
-      {@const isUnfolded = isOpen(task, folds, chosen)}
+      {const isUnfolded = $derived(isOpen(task, folds, chosen))}
       <!-- svelte-ignore a11y_click_events_have_key_events, a11y_interactive_supports_focus (the tree has the focus and takes the keys) -->
       <div
-        class="task"
-        class:chosen={task.id === chosen}
+        class={['task', { chosen: task.id === chosen }]}
         id="{idPrefix}-{view.from + i}"
         role="treeitem"
         aria-level={task.level}
@@ -109,7 +107,7 @@
         onclick={() => onchoose(task.id)}
         ondblclick={() => task.below > 0 && onfold(task.id, !isUnfolded)}
       >
-        <span class="name" class:supervisor={isSupervisor(task)}>
+        <span class={['name', { supervisor: isSupervisor(task) }]}>
           <!-- svelte-ignore a11y_no_static_element_interactions (for touch and mouse; the arrow keys do the same) -->
           <span
             class="fold"
@@ -117,18 +115,18 @@
             onclick={(event) => {
               event.stopPropagation();
               if (task.below > 0) onfold(task.id, !isUnfolded);
-            }}>{task.below === 0 ? '' : isUnfolded ? '▾' : '▸'}</span
-          >{task.name}
-          <span class="about small quiet"
-            >{task.child?.mailbox
-              ? `${task.child.mailbox.depth} waiting`
-              : describeStrategy(task)}</span
+            }}
           >
+            {task.below === 0 ? '' : isUnfolded ? '▾' : '▸'}
+          </span>{task.name}
+          <span class="about small quiet">
+            {task.child?.mailbox ? `${task.child.mailbox.depth} waiting` : describeStrategy(task)}
+          </span>
         </span>
         <span class="state {task.state.kind}">
-          {task.state.text}{#if !isUnfolded && task.unhealthyBelow > 0}<b class="wrong"
-              >, {task.unhealthyBelow} failing below</b
-            >{/if}
+          {task.state.text}{#if !isUnfolded && task.unhealthyBelow > 0}<b class="wrong">
+              , {task.unhealthyBelow} failing below
+            </b>{/if}
         </span>
         <span class="age quiet">{ageOf(task)}</span>
         <span class="restarts">{task.child ? describeRestarts(task.child) : ''}</span>

@@ -83,7 +83,7 @@
   }
 </script>
 
-<div class="work" class:chosen>
+<div class={['work', { chosen }]}>
   <section class="card" aria-label="Tasks of all nodes">
     <div class="bar">
       <label for="search">Search</label>
@@ -97,11 +97,11 @@
         oninput={(event) => setFilter(event.currentTarget.value)}
       />
       <button aria-pressed={isOnlyUnhealthy} onclick={toggleUnhealthy}>Only failing</button>
-      <span class={unhealthy > 0 ? 'some' : 'quiet'}
-        >{unhealthy > 0
+      <span class={unhealthy > 0 ? 'some' : 'quiet'}>
+        {unhealthy > 0
           ? `${unhealthy} of ${tasks.length} failing`
-          : `${tasks.length} tasks, none failing`}</span
-      >
+          : `${tasks.length} tasks, none failing`}
+      </span>
     </div>
     {#if shown.length > 0}
       <TaskTree

@@ -45,19 +45,19 @@
   class="name"
   title={reading?.description ? `${reading.tag}: ${reading.description}` : reading?.tag}
 >
-  <span class="slot"
-    >{#if priority}<PriorityMark {priority} unacknowledged={!alarm?.acknowledged} />{/if}</span
-  >
+  <span class="slot">
+    {#if priority}<PriorityMark {priority} unacknowledged={!alarm?.acknowledged} />{/if}
+  </span>
   <span class="device quiet">{name.device}</span><span class="own">{name.leaf}</span>
   {#if page.operator.pinned.includes(reading?.tag ?? '')}
-    <svg viewBox="0 0 12 12" role="img" aria-label="pinned"
-      ><path d="M3 0h6L8 2v3l2 3H7l-1 4-1-4H2l2-3V2z" /></svg
-    >
+    <svg viewBox="0 0 12 12" role="img" aria-label="pinned">
+      <path d="M3 0h6L8 2v3l2 3H7l-1 4-1-4H2l2-3V2z" />
+    </svg>
   {/if}
   {#if !visibleColumns.has('quality') && shown.trust !== 'good'}
-    <span class="why {shown.trust}"
-      >{shown.trust === 'stale' ? `${shown.age} old` : shown.quality}</span
-    >
+    <span class="why {shown.trust}">
+      {shown.trust === 'stale' ? `${shown.age} old` : shown.quality}
+    </span>
   {/if}
 </span>
 {#if visibleColumns.has('title')}<span role="gridcell">{reading?.display?.title}</span>{/if}
@@ -80,15 +80,17 @@
     <span class="state">{setpoint?.state}</span>
   </span>
 {/if}
-{#if visibleColumns.has('owner')}<span role="gridcell" class="owner quiet"
-    >{reading?.owner || 'none'}</span
-  >{/if}
+{#if visibleColumns.has('owner')}<span role="gridcell" class="owner quiet">
+    {reading?.owner || 'none'}
+  </span>{/if}
 {#if visibleColumns.has('fence')}
   <span
     role="gridcell"
     class="fence quiet"
-    title={describeFencing(reading?.rung ?? '') || undefined}>{reading?.rung}</span
+    title={describeFencing(reading?.rung ?? '') || undefined}
   >
+    {reading?.rung}
+  </span>
 {/if}
 
 <style>

@@ -142,11 +142,11 @@
     onkeydown={onFilterKey}
     wraps
   >
-    <span class="quiet" data-testid="count"
-      >{ids.length === sorted.length || text === ''
+    <span class="quiet" data-testid="count">
+      {ids.length === sorted.length || text === ''
         ? `${ids.length} tags`
-        : `${ids.length} of ${sorted.length} tags`}{page.tags.loaded ? '' : ' so far'}</span
-    >
+        : `${ids.length} of ${sorted.length} tags`}{page.tags.loaded ? '' : ' so far'}
+    </span>
     {#if bookkeepingCount > 0}
       <Check
         text="Programs’ bookkeeping"
@@ -157,20 +157,25 @@
     <span class="buttons">
       {#if !sort.endsWith('tag')}<button
           title="Rows keep their places while values change"
-          onclick={() => (sortRequests += 1)}>Sort again</button
-        >{/if}
-      <button class="bulk" disabled={targets.length === 0} onclick={pin}
-        >{isPinned ? 'Unpin' : 'Pin'} {ticked.length || ''}</button
-      >
+          onclick={() => (sortRequests += 1)}
+        >
+          Sort again
+        </button>{/if}
+      <button class="bulk" disabled={targets.length === 0} onclick={pin}>
+        {isPinned ? 'Unpin' : 'Pin'}
+        {ticked.length || ''}
+      </button>
       <button
         class="bulk"
         disabled={targets.length === 0}
         title="Ctrl+click or Space ticks several"
-        onclick={draw}>Open in Trends {ticked.length || ''}</button
+        onclick={draw}
       >
-      <button aria-expanded={showsColumnMenu} onclick={() => (showsColumnMenu = !showsColumnMenu)}
-        >Columns</button
-      >
+        Open in Trends {ticked.length || ''}
+      </button>
+      <button aria-expanded={showsColumnMenu} onclick={() => (showsColumnMenu = !showsColumnMenu)}>
+        Columns
+      </button>
     </span>
   </Filter>
   {#if showsColumnMenu}<Arrange {page} columns={allColumns} />{/if}
@@ -190,9 +195,9 @@
     bind:this={table}
   >
     {#snippet cells(id, visibleColumns)}<TagCells {page} {id} {visibleColumns} />{/snippet}
-    {#snippet none()}No tag matches this filter. <button onclick={() => setFilter('')}
-        >Clear the filter</button
-      >{/snippet}
+    {#snippet none()}No tag matches this filter. <button onclick={() => setFilter('')}>
+        Clear the filter
+      </button>{/snippet}
   </Table>
 </section>
 

@@ -40,7 +40,7 @@
   }
 </script>
 
-<div class="work" class:chosen>
+<div class={['work', { chosen }]}>
   {#if isEmpty}
     <EmptyState {page} />
   {:else}

@@ -91,9 +91,9 @@
         onclick={() => add(choice)}
       >
         <b>{choice.title}</b>
-        <span class="quiet"
-          >{[choice.description, formatUnit(choice.unit)].filter(Boolean).join(', ')}</span
-        >
+        <span class="quiet">
+          {[choice.description, formatUnit(choice.unit)].filter(Boolean).join(', ')}
+        </span>
         <div class="quiet small"><Path path={choice.tag} /></div>
       </li>
     {:else}

@@ -51,9 +51,9 @@
     </select>
   </label>
   {#if intervalMs > 0}
-    <span class="quiet small" role="status"
-      >The points are means over {formatSpan(intervalMs)}. Zoom in to see single samples.</span
-    >
+    <span class="quiet small" role="status">
+      The points are means over {formatSpan(intervalMs)}. Zoom in to see single samples.
+    </span>
   {/if}
 </div>
 {#each traces.filter(({ error }) => error) as trace (trace.tag)}<p class="error-text">

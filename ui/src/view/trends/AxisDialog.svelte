@@ -72,31 +72,31 @@
   <label class="form-field">
     Lane
     <select bind:value={lane} onchange={onLaneChange}>
-      {#each lanes as { traces }, i (i)}<option value={i}
-          >{i + 1}: {traces.map(({ displayName }) => displayName).join(', ')}</option
-        >{/each}
+      {#each lanes as { traces }, i (i)}<option value={i}>
+          {i + 1}: {traces.map(({ displayName }) => displayName).join(', ')}
+        </option>{/each}
       <option value={lanes.length}>New lane</option>
     </select>
   </label>
   <div>
     <label class="form-field">
       Side
-      <select bind:value={isRight} onchange={showAxis}
-        ><option value={false}>Left</option><option value={true}>Right</option></select
-      >
+      <select bind:value={isRight} onchange={showAxis}>
+        <option value={false}>Left</option><option value={true}>Right</option>
+      </select>
     </label>
     <label class="form-field">
       Scale
-      <select bind:value={isLog}
-        ><option value={false}>Linear</option><option value={true}>Logarithmic</option></select
-      >
+      <select bind:value={isLog}>
+        <option value={false}>Linear</option><option value={true}>Logarithmic</option>
+      </select>
     </label>
-    <label class="form-field"
-      >Minimum <input placeholder="automatic" autocomplete="off" bind:value={minText} /></label
-    >
-    <label class="form-field"
-      >Maximum <input placeholder="automatic" autocomplete="off" bind:value={maxText} /></label
-    >
+    <label class="form-field">
+      Minimum <input placeholder="automatic" autocomplete="off" bind:value={minText} />
+    </label>
+    <label class="form-field">
+      Maximum <input placeholder="automatic" autocomplete="off" bind:value={maxText} />
+    </label>
   </div>
 </FormDialog>
 

@@ -61,7 +61,7 @@
 </script>
 
 <div
-  class:right={axis.isRight}
+  class={{ right: axis.isRight }}
   style:width="{width}px"
   style:touch-action={isCompact ? 'pan-y' : 'none'}
   role="slider"

@@ -13,9 +13,9 @@
 </script>
 
 {#if live.shown}
-  {@const { value, unit, trust, glyph, quality, hint } = live.shown}
-  {#if trust !== 'good'}<span class="mark {trust}" role="img" aria-label={quality} title={hint}
-      >{glyph}</span
-    >{/if}
+  {const { value, unit, trust, glyph, quality, hint } = $derived(live.shown)}
+  {#if trust !== 'good'}<span class="mark {trust}" role="img" aria-label={quality} title={hint}>
+      {glyph}
+    </span>{/if}
   <b class="value" data-testid="at">{value}</b> <span class="quiet">{unit}</span>
 {/if}

@@ -56,14 +56,14 @@
 <section class="card" aria-label="The day">
   <div class="bar">
     <b>{day === startOfDay(now) ? 'Today' : date}</b>
-    <span class="quiet description"
-      >New alarms per 10 min{knownMs > day
+    <span class="quiet description">
+      New alarms per 10 min{knownMs > day
         ? `, known from ${formatClock(knownMs).slice(0, 5)}`
-        : ''}. Drag the frame to see the past.</span
-    >
-    {#if cursorMs !== undefined}<button onclick={() => onreplay(cursorMs)}
-        >Replay {formatClock(cursorMs)} on all pages</button
-      >{/if}
+        : ''}. Drag the frame to see the past.
+    </span>
+    {#if cursorMs !== undefined}<button onclick={() => onreplay(cursorMs)}>
+        Replay {formatClock(cursorMs)} on all pages
+      </button>{/if}
     <input
       type="date"
       aria-label="Day"
@@ -97,9 +97,9 @@
     ></i>
   </div>
   <div class="hours small quiet">
-    {#each HOURS as hour (hour)}<span
-        >{hour < 24 ? formatClock(day + (hour / 24) * dayMs).slice(0, 5) : '24:00'}</span
-      >{/each}
+    {#each HOURS as hour (hour)}<span>
+        {hour < 24 ? formatClock(day + (hour / 24) * dayMs).slice(0, 5) : '24:00'}
+      </span>{/each}
   </div>
 </section>
 

@@ -63,9 +63,9 @@
 {#if !isWanted}<button class="small" onclick={() => (requested = key)}>Calculate</button>
 {:else if query.error}<span class="quiet small" title={query.error}>Not loaded. Retrying.</span>
 {:else if query.data}
-  <span class="figure-text"
-    ><b>{query.data.text}</b> <span class="beside">{query.data.unit}</span></span
-  >
+  <span class="figure-text">
+    <b>{query.data.text}</b> <span class="beside">{query.data.unit}</span>
+  </span>
   <span class="quiet small">{query.data.remark}</span>
 {:else}<span class="quiet small">Calculating …</span>{/if}
 

@@ -74,9 +74,9 @@
     <label class="form-field">
       Rows of the CSV file
       <select bind:value={everyMs}>
-        {#each intervals as ms (ms)}<option value={ms}
-            >Every {windowOfLength(ms).name}, with a column per tag</option
-          >{/each}
+        {#each intervals as ms (ms)}<option value={ms}>
+            Every {windowOfLength(ms).name}, with a column per tag
+          </option>{/each}
         <option value={0}>One for each sample, with its quality</option>
       </select>
     </label>
@@ -98,8 +98,10 @@
         send={saveData}
         needsLeader={false}
         noRetry
-        primary>Save CSV</OperationButton
+        primary
       >
+        Save CSV
+      </OperationButton>
     {/if}
     <button type="button" onclick={savePng}>Save PNG</button>
   </div>

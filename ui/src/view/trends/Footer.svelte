@@ -12,9 +12,9 @@
     <span><i class="limit"></i>alarm limit</span>
     <span><i class="taken"></i>takeover</span>
     <span><i class="none"></i>no data</span>
-    <span class="hint"
-      >Drag in the plot or along an axis to zoom, Shift+drag to pan, double-click to reset</span
-    >
+    <span class="hint">
+      Drag in the plot or along an axis to zoom, Shift+drag to pan, double-click to reset
+    </span>
   {/if}
 </p>
 

@@ -74,8 +74,7 @@
 </script>
 
 <div
-  class="box"
-  class:strip={lane.axes.every(({ labels }) => labels && labels.size <= 2)}
+  class={['box', { strip: lane.axes.every(({ labels }) => labels && labels.size <= 2) }]}
   style:--axis="{hasTimes ? TIME_AXIS_HEIGHT - PADDING : 0}px"
   bind:clientWidth={width}
   bind:clientHeight={height}

@@ -36,40 +36,38 @@
 
 <ul>
   {#each traces as trace, i (trace.tag)}
-    {@const { tag, displayName, source, unit, settings, error } = trace}
+    {const { tag, displayName, source, unit, settings, error } = $derived(trace)}
     <li>
       <button
-        class="name"
-        class:hidden={settings.isHidden}
+        class={['name', { hidden: settings.isHidden }]}
         aria-pressed={!settings.isHidden}
         title="{tag}. Click to isolate, Ctrl+click to add"
         onclick={(event) => onisolate(tag, event.ctrlKey || event.metaKey)}
       >
-        <span class="key" class:line={traces.length === 1} style:background={hueOf(i)}
-          >{traces.length > 1 ? i + 1 : ''}</span
-        >
-        <span
-          ><b
-            >{displayName.slice(0, displayName.length - ending.length)}<span class="sr-only"
-              >{ending}</span
-            ></b
-          >
-          <span class="quiet small"
-            ><span class:sr-only={hidesSource}>{source}</span>{settings.isRight
+        <span class={['key', { line: traces.length === 1 }]} style:background={hueOf(i)}>
+          {traces.length > 1 ? i + 1 : ''}
+        </span>
+        <span>
+          <b>
+            {displayName.slice(0, displayName.length - ending.length)}<span class="sr-only">
+              {ending}
+            </span>
+          </b>
+          <span class="quiet small">
+            <span class={{ 'sr-only': hidesSource }}>{source}</span>{settings.isRight
               ? ', right axis'
-              : ''}</span
-          ></span
-        >
+              : ''}
+          </span>
+        </span>
       </button>
       {#if error}<span class="small error">{error}</span>
-      {:else if !settings.isHidden && current && at === undefined}<span class="reading"
-          >{@render current(tag)}</span
-        >
+      {:else if !settings.isHidden && current && at === undefined}<span class="reading">
+          {@render current(tag)}
+        </span>
       {:else if !settings.isHidden}
-        {@const isUncertain = rowAt(trace.series, at ?? endMs)?.isUncertain}
+        {const isUncertain = $derived(rowAt(trace.series, at ?? endMs)?.isUncertain)}
         <span
-          class="reading"
-          class:uncertain={isUncertain}
+          class={['reading', { uncertain: isUncertain }]}
           title={isUncertain ? 'Uncertain: stale or out of range' : undefined}
         >
           {isUncertain ? '~' : ''}<b data-testid="at">{valueAt(trace, at ?? endMs)}</b>
@@ -80,8 +78,10 @@
         <button
           class="ghost small"
           aria-label="Axis of {displayName} of {source}"
-          onclick={() => onedit(tag)}><Icon name="edit" size={13} />Axis</button
+          onclick={() => onedit(tag)}
         >
+          <Icon name="edit" size={13} />Axis
+        </button>
         {#if traces.length === 1 && at !== undefined && !error && !settings.isHidden}
           <span class="quiet small then">at the end {valueAt(trace, endMs)}</span>
         {/if}

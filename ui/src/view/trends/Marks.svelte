@@ -40,9 +40,9 @@
         onclick={() => onpoint(mark.from)}
       >
         {#if mark.priority}<PriorityMark priority={mark.priority} small />
-        {:else if mark.kind === 'command'}<svg viewBox="0 0 24 24" aria-hidden="true"
-            ><path d="M3 4h18l-9 17z" /></svg
-          >
+        {:else if mark.kind === 'command'}<svg viewBox="0 0 24 24" aria-hidden="true">
+            <path d="M3 4h18l-9 17z" />
+          </svg>
         {:else if mark.kind === 'note'}<Icon name="note" size={13} />
         {/if}
         {#if labelWidth > LABEL_WIDTH_MIN}<span class="description">{mark.text}</span>{/if}

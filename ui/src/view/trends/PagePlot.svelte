@@ -152,11 +152,9 @@
   >
     {#snippet footer(atCursor)}
       <div class="footer small quiet">
-        <span class:error={feed.error} title={atCursor}
-          >{atCursor ||
-            notice ||
-            (zoom ? 'Paused' : `The last ${windowOfLength(lengthMs).text}`)}</span
-        >
+        <span class={{ error: feed.error }} title={atCursor}>
+          {atCursor || notice || (zoom ? 'Paused' : `The last ${windowOfLength(lengthMs).text}`)}
+        </span>
         {#if zoom || isAxisZoomed}<button class="ghost" onclick={resetZoom}>Reset zoom</button>{/if}
         {#if pinnedMs !== undefined}<NoteButton
             {page}

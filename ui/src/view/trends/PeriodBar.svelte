@@ -54,17 +54,20 @@
         aria-label={label}
         title={label}
         disabled={isLive && icon === 'right'}
-        onclick={() => onzoom(next())}><Icon name={icon} /></button
+        onclick={() => onzoom(next())}
       >
+        <Icon name={icon} />
+      </button>
     {/each}
   </span>
-  {#if !windowName && !phone.current}<button onclick={() => onzoom(undefined)}>Reset zoom</button
-    >{/if}
-  <button class="push" class:primary={!isLive} onclick={onpause}
-    ><Icon name={isLive ? 'pause' : 'play'} /><span class="no-phone"
-      >{isLive ? 'Pause' : 'Resume live'}</span
-    ></button
-  >
+  {#if !windowName && !phone.current}<button onclick={() => onzoom(undefined)}>
+      Reset zoom
+    </button>{/if}
+  <button class={['push', { primary: !isLive }]} onclick={onpause}>
+    <Icon name={isLive ? 'pause' : 'play'} /><span class="no-phone">
+      {isLive ? 'Pause' : 'Resume live'}
+    </span>
+  </button>
 </div>
 {#if isTyping}<PeriodDialog
     {span}

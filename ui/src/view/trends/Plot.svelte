@@ -204,7 +204,7 @@
 {/snippet}
 
 {#snippet events()}
-  <div class="marks" class:over={isCompact} style:margin-inline="{margins[0]}px {margins[1]}px">
+  <div class={['marks', { over: isCompact }]} style:margin-inline="{margins[0]}px {margins[1]}px">
     <Marks {marks} {xOf} {formatTime} onpoint={(time) => (pinnedMs = time)} />
   </div>
 {/snippet}
@@ -237,20 +237,22 @@
     {#if selection}{@render band('selection', selection)}{/if}
     {#if cursor !== undefined}
       <i class="cursor" style:left="{xOf(cursor)}%"></i>
-      <b class="small" style:left="clamp(40px, {xOf(cursor)}%, 100% - 40px)">{formatTime(cursor)}</b
-      >
+      <b class="small" style:left="clamp(40px, {xOf(cursor)}%, 100% - 40px)">
+        {formatTime(cursor)}
+      </b>
     {/if}
   </div>
   {#if !isCompact}{@render events()}{/if}
   {#each lanes as lane, i (lane.traces.map(({ tag }) => tag).join())}
-    {@const onfit =
+    {const onfit = $derived(
       onedit && onrange && lane.axes.some(isFixed)
         ? () =>
             onrange(
               lane.traces.map(({ tag }) => tag),
               {},
             )
-        : undefined}
+        : undefined,
+    )}
     <Legend
       traces={lane.traces}
       at={cursor}

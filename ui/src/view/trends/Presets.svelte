@@ -55,12 +55,14 @@
   {:else if chosen}
     <button
       title="Deletes this plot from this browser"
-      onclick={() => page.trends.savePreset(chosen, [])}>Delete {chosen}</button
+      onclick={() => page.trends.savePreset(chosen, [])}
     >
+      Delete {chosen}
+    </button>
   {:else if tags.length > 0}
-    <button title="Saves this plot only in this browser" onclick={startNaming}
-      ><Icon name="save" /><span class="no-phone">Save in browser</span></button
-    >
+    <button title="Saves this plot only in this browser" onclick={startNaming}>
+      <Icon name="save" /><span class="no-phone">Save in browser</span>
+    </button>
   {/if}
 </div>
 

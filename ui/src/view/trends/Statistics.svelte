@@ -39,26 +39,27 @@
 
 <table class="card">
   <thead>
-    <tr
-      ><th>{title}</th><th>Highest</th><th>Lowest</th><th>Mean</th><th
-        ><abbr title="Standard deviation of all samples, weighted by time">Std. dev.</abbr></th
-      ><th><span class="sr-only">Remove</span></th></tr
-    >
+    <tr>
+      <th>{title}</th><th>Highest</th><th>Lowest</th><th>Mean</th><th>
+        <abbr title="Standard deviation of all samples, weighted by time">Std. dev.</abbr>
+      </th><th><span class="sr-only">Remove</span></th>
+    </tr>
   </thead>
   <tbody>
     {#each rows as { tag, displayName, source, unit, type, labels, display, stats } (tag)}
       <tr>
-        <th scope="row" title={tag}
-          >{displayName} <span class="quiet">{source}</span><span class="above"
-            >, {formatUnit(unit)}</span
-          ></th
-        >
+        <th scope="row" title={tag}>
+          {displayName} <span class="quiet">{source}</span><span class="above">
+            , {formatUnit(unit)}
+          </span>
+        </th>
         {#if stats}
-          {@const spread = stats.highest - stats.lowest}
-          {@const isCode =
+          {const spread = $derived(stats.highest - stats.lowest)}
+          {const isCode = $derived(
             type !== 'bool' &&
-            labels[stats.highest] !== undefined &&
-            labels[stats.lowest] !== undefined}
+              labels[stats.highest] !== undefined &&
+              labels[stats.lowest] !== undefined,
+          )}
           {@render statCell(
             formatTagValue(stats.highest, { type, labels, display }, spread),
             unit,
@@ -73,22 +74,24 @@
             Codes have no mean. The mean of a bool is the fraction of the time in which it was true.
           -->
           {@render statCell(formatTagValue(isCode ? NaN : stats.mean, { display }, spread), unit)}
-          <td
-            >{#if isCode || type === 'bool' || page.access.isRemote}—{:else}<Deviation
+          <td>
+            {#if isCode || type === 'bool' || page.access.isRemote}—{:else}<Deviation
                 {page}
                 {tag}
                 {lengthMs}
                 {until}
-              />{/if}</td
-          >
+              />{/if}
+          </td>
         {:else}<td colspan="4" class="quiet">no data in this span</td>{/if}
-        <td class="away"
-          >{#if onremove}<button
+        <td class="away">
+          {#if onremove}<button
               title="Remove from the plot"
               aria-label="Hide {displayName} of {source}"
-              onclick={() => onremove(tag)}>×</button
-            >{/if}</td
-        >
+              onclick={() => onremove(tag)}
+            >
+              ×
+            </button>{/if}
+        </td>
       </tr>
     {/each}
   </tbody>

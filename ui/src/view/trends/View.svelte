@@ -280,15 +280,17 @@
     {#if tags.length > 1}
       <button
         aria-pressed={isXy}
-        class:primary={isXy}
+        class={{ primary: isXy }}
         title="Plot one tag against another"
-        onclick={() => page.address.go({ tab: isXy ? '' : 'xy' })}>X–Y</button
+        onclick={() => page.address.go({ tab: isXy ? '' : 'xy' })}
       >
+        X–Y
+      </button>
     {/if}
     {#if !isXy}<AddToScreen {page} card={cardOf(lanes, lengthMs)} />{/if}
-    <button onclick={() => (isExporting = true)}
-      ><Icon name="download" /><span class="no-phone">Export</span></button
-    >
+    <button onclick={() => (isExporting = true)}>
+      <Icon name="download" /><span class="no-phone">Export</span>
+    </button>
   {/if}
 </div>
 

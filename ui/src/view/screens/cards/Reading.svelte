@@ -11,13 +11,13 @@
 
 <span class="reading {trust}" title={shown?.hint || undefined}>
   {#if shown?.glyph}<span class="mark {trust}" aria-hidden="true">{shown.glyph}</span>{/if}
-  <span class="figure" class:large={isLarge && !isLong} data-testid="value"
-    >{shown?.value ?? '—'}</span
-  >
+  <span class={['figure', { large: isLarge && !isLong }]} data-testid="value">
+    {shown?.value ?? '—'}
+  </span>
   <span class="unit quiet">{shown?.unit}</span>
-  {#if trust !== 'good'}<span class="why small"
-      >{trust === 'stale' ? `${shown?.age} old` : (shown?.quality ?? 'Not received')}</span
-    >{/if}
+  {#if trust !== 'good'}<span class="why small">
+      {trust === 'stale' ? `${shown?.age} old` : (shown?.quality ?? 'Not received')}
+    </span>{/if}
 </span>
 
 <style>

@@ -20,10 +20,10 @@
 <li>
   <span class="name">
     <AlarmMark {page} {tag} />
-    <Link {page} to={{ subject: tag }} title={tag}
-      >{displayName}
-      {#if hasSource}<span class="quiet small">{source}</span>{/if}</Link
-    >
+    <Link {page} to={{ subject: tag }} title={tag}>
+      {displayName}
+      {#if hasSource}<span class="quiet small">{source}</span>{/if}
+    </Link>
   </span>
   <div>
     {#if scale}<Indicator

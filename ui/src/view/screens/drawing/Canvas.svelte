@@ -66,8 +66,7 @@
 <div class="scroller" tabindex={columns > 2 ? 0 : undefined}>
   <div class="container" style:min-width="{columns * 160}px">
     <div
-      class="canvas"
-      class:light-theme={url}
+      class={['canvas', { 'light-theme': url }]}
       data-testid="drawing"
       style:--columns={columns}
       style:aspect-ratio="100 / {card.height || (url && imageHeight) || HEIGHT_DEFAULT}"

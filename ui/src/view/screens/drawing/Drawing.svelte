@@ -15,20 +15,20 @@
 </script>
 
 {#if card.items.length === 0 && !card.image}
-  <Empty icon="drawing" title="This drawing is empty"
-    >Edit this card to add valves, pumps and values.</Empty
-  >
+  <Empty icon="drawing" title="This drawing is empty">
+    Edit this card to add valves, pumps and values.
+  </Empty>
 {:else}
   <Canvas {page} {card}>
     {#each card.items as item, index (index)}
       <Item {page} {item} columns={card.width || 1}>
         {#snippet control(name)}
           {#if item.symbol === 'link'}
-            <Link {page} to={{ page: 'screens', screen: item.screen }} class="target"
-              ><span class="sr-only">{name}</span></Link
-            >
+            <Link {page} to={{ page: 'screens', screen: item.screen }} class="target">
+              <span class="sr-only">{name}</span>
+            </Link>
           {:else if item.operate || item.tag}
-            {@const tag = item.operate || item.tag}
+            {const tag = $derived(item.operate || item.tag)}
             <button
               type="button"
               class="target"

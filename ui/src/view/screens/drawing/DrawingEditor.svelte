@@ -246,8 +246,7 @@
     <Canvas {page} {card}>
       <!-- svelte-ignore a11y_click_events_have_key_events, a11y_no_static_element_interactions (the palette adds pipes by keyboard) -->
       <div
-        class="grid"
-        class:drawing={pipe}
+        class={['grid', { drawing: pipe }]}
         bind:this={grid}
         onclick={onGridClick}
         onpointermove={(event) =>
@@ -290,7 +289,7 @@
         </Item>
       {/if}
       {#each selected?.points ?? [] as { x, y }, at (at)}
-        {@const gesture: Gesture = (item, by, size) => withMovedCorner(item, at, by, size)}
+        {const gesture: Gesture = $derived((item, by, size) => withMovedCorner(item, at, by, size))}
         <button
           type="button"
           class="handle"
@@ -306,7 +305,7 @@
 
   <div class="toolbar actions">
     {#if selected}
-      {@const item = selected}
+      {const item = $derived(selected)}
       {#if item.symbol === 'pipe'}{@render tool('plus', 'Add a corner', () => addCorner(item))}
       {:else}{@render tool('rotate', 'Rotate', rotate)}{/if}
       {@render tool('copy', 'Duplicate', () => insert(moved(item, { x: 4, y: 4 }, step)))}
@@ -314,14 +313,14 @@
       {@render tool('down', 'To back', () => reorder(item, false))}
       {@render tool('trash', `Delete ${specOf(item.symbol).name.toLowerCase()}`, remove)}
     {:else}
-      <span class="quiet small"
-        >Drag a symbol, or move it with the arrow keys. Shift with an arrow resizes it, and R
-        rotates it.</span
-      >
+      <span class="quiet small">
+        Drag a symbol, or move it with the arrow keys. Shift with an arrow resizes it, and R rotates
+        it.
+      </span>
     {/if}
-    <label class="push quiet small"
-      ><input type="checkbox" bind:checked={isSnapping} /> Snap to the grid</label
-    >
+    <label class="push quiet small">
+      <input type="checkbox" bind:checked={isSnapping} /> Snap to the grid
+    </label>
   </div>
   {#if selected && takesTag(selected.symbol)}
     {#key index}<StateFields {page} item={selected} onchange={replace} />{/key}

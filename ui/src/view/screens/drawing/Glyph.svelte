@@ -14,13 +14,13 @@
   const { body, detail, outer } = $derived(specOf(symbol));
 </script>
 
-<svg viewBox="-20 -20 40 40" class:on={isOn && !isHatched} aria-hidden="true">
+<svg viewBox="-20 -20 40 40" class={{ on: isOn && !isHatched }} aria-hidden="true">
   <path d={outer} />
   <path class="body" d={body} />
   {#if isHatched}
-    <pattern {id} width="5" height="5" patternUnits="userSpaceOnUse" patternTransform="rotate(45)"
-      ><path d="M2.5 0v5" /></pattern
-    >
+    <pattern {id} width="5" height="5" patternUnits="userSpaceOnUse" patternTransform="rotate(45)">
+      <path d="M2.5 0v5" />
+    </pattern>
     <path d={body} fill="url(#{id})" />
   {:else}
     <path class="detail" d={detail} />

@@ -26,9 +26,9 @@
 
 <div class="toolbar">
   <input type="file" hidden accept=".svg,.png,.jpg,.jpeg" bind:this={input} onchange={upload} />
-  <button type="button" onclick={() => input?.click()}
-    ><Icon name="image" />Background image …</button
-  >
+  <button type="button" onclick={() => input?.click()}>
+    <Icon name="image" />Background image …
+  </button>
   <span class="quiet small">{card.image || 'SVG, PNG or JPEG, up to 512 KiB'}</span>
   {#if card.image}
     <button

@@ -74,9 +74,7 @@
 
 {#if symbol === 'pipe'}
   <svg
-    class="line {trust}"
-    class:on={isOn}
-    class:dashed={isHatched}
+    class={['line', trust, { on: isOn, dashed: isHatched }]}
     viewBox="0 0 100 100"
     preserveAspectRatio="none"
     aria-hidden="true"
@@ -87,10 +85,15 @@
   </svg>
 {/if}
 <div
-  class="item {trust}"
-  class:low={centre.y > CAPTION_BELOW_Y_MAX}
-  class:words={isText}
-  class:upright={!isText && !size.height && rotation % 180 === 90}
+  class={[
+    'item',
+    trust,
+    {
+      low: centre.y > CAPTION_BELOW_Y_MAX,
+      words: isText,
+      upright: !isText && !size.height && rotation % 180 === 90,
+    },
+  ]}
   data-symbol={symbol}
   data-state={trust === 'good' ? state : trust}
   style:left="{centre.x}%"
@@ -107,15 +110,15 @@
   {/if}
   {#if label || text}
     <div class="legend">
-      <span
-        >{label}{#if symbol === 'link'}<Icon name="right" size={12} />{/if}</span
-      >
+      <span>
+        {label}{#if symbol === 'link'}<Icon name="right" size={12} />{/if}
+      </span>
       {#if text}<b class="figure">{text}</b>{/if}
     </div>
   {/if}
-  {#if priority}<span class="alarm"
-      ><PriorityMark {priority} unacknowledged={!alarm?.acknowledged} /></span
-    >{/if}
+  {#if priority}<span class="alarm">
+      <PriorityMark {priority} unacknowledged={!alarm?.acknowledged} />
+    </span>{/if}
   {@render control([label || spec.name, text].filter(Boolean).join(': '))}
 </div>
 

@@ -48,8 +48,10 @@
         {#if item.tag && item.symbol !== 'value'}<button
             type="button"
             class="ghost"
-            onclick={() => set({ tag: '' })}>Remove tag</button
-          >{/if}
+            onclick={() => set({ tag: '' })}
+          >
+            Remove tag
+          </button>{/if}
       </span>
       <TagPicker
         {page}
@@ -64,9 +66,9 @@
         value={item.screen}
         onchange={({ currentTarget }) => set({ screen: currentTarget.value })}
       >
-        {#each page.screens.all as { name, title } (name)}<option value={name}
-            >{title || name}</option
-          >{/each}
+        {#each page.screens.all as { name, title } (name)}<option value={name}>
+            {title || name}
+          </option>{/each}
       </select>
     </label>
   {/if}

@@ -74,9 +74,9 @@
         </label>
       {/each}
       {#if codes.length === 0}
-        <label class="form-field"
-          >Add a code or text <input autocomplete="off" onchange={addValue} /></label
-        >
+        <label class="form-field">
+          Add a code or text <input autocomplete="off" onchange={addValue} />
+        </label>
         <NumberField
           label="Or: {wordFor(item.symbol, 'on')} above"
           value={item.onAbove}

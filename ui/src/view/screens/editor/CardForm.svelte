@@ -49,9 +49,9 @@
 <Panel title="{humanize(type)} card">
   {#snippet side()}
     <span class="buttons">
-      <button class="ghost icon" aria-label="Duplicate" title="Duplicate" onclick={oncopy}
-        ><Icon name="copy" /></button
-      >
+      <button class="ghost icon" aria-label="Duplicate" title="Duplicate" onclick={oncopy}>
+        <Icon name="copy" />
+      </button>
       <button class="ghost" onclick={onclose}><Icon name="check" /> Done</button>
     </span>
   {/snippet}

@@ -67,12 +67,13 @@
 <div class="margin">
   <Grid attach={sortable}>
     {#each slots as { id, card }, at (id)}
-      {@const isSelected = id === selectedId}
-      {@const isDrawing = isSelected && card.type === 'drawing'}
-      {@const title = card.type === 'heading' ? card.text : headingOf(card, page.config.site).title}
+      {const isSelected = $derived(id === selectedId)}
+      {const isDrawing = $derived(isSelected && card.type === 'drawing')}
+      {const title = $derived(
+        card.type === 'heading' ? card.text : headingOf(card, page.config.site).title,
+      )}
       <div
-        class="slot"
-        class:selected={isSelected}
+        class={['slot', { selected: isSelected }]}
         style:--width={isDrawing ? COLUMNS : card.width}
         data-testid="slot"
       >
@@ -110,8 +111,10 @@
             class="ghost icon"
             aria-label="Remove"
             title="Remove"
-            onclick={() => draft.remove(id)}><Icon name="trash" /></button
+            onclick={() => draft.remove(id)}
           >
+            <Icon name="trash" />
+          </button>
         </div>
       </div>
     {/each}

@@ -108,41 +108,50 @@
         oninput={(event) => draft.change({ title: event.currentTarget.value }, 'title')}
         {@attach (input) => void (name || input.focus())}
       />
-      <button class="ghost push" disabled={!draft.canUndo || isPending} onclick={() => draft.undo()}
-        ><Icon name="undo" /> Undo</button
+      <button
+        class="ghost push"
+        disabled={!draft.canUndo || isPending}
+        onclick={() => draft.undo()}
       >
-      <button class="ghost" disabled={!draft.canRedo || isPending} onclick={() => draft.redo()}
-        ><Icon name="redo" /> Redo</button
-      >
+        <Icon name="undo" /> Undo
+      </button>
+      <button class="ghost" disabled={!draft.canRedo || isPending} onclick={() => draft.redo()}>
+        <Icon name="redo" /> Redo
+      </button>
       <button
         disabled={isPending}
-        onclick={() => (draft.isChanged ? (isDiscarding = true) : discard())}>Cancel</button
+        onclick={() => (draft.isChanged ? (isDiscarding = true) : discard())}
       >
+        Cancel
+      </button>
       <GuardedButton
         {page}
         call="SaveScreen"
         on={ANYWHERE}
         primary
         disabled={isPending}
-        onclick={() => save()}>{isPending ? 'Saving …' : 'Save'}</GuardedButton
+        onclick={() => save()}
       >
+        {isPending ? 'Saving …' : 'Save'}
+      </GuardedButton>
     </div>
     {#if isDiscarding}
       <div class="toolbar" role="alert">
         Discard your unsaved changes?
         <button onclick={discard}>Discard</button>
-        <button onclick={() => (isDiscarding = false)} {@attach (button) => button.focus()}
-          >Keep editing</button
-        >
+        <button onclick={() => (isDiscarding = false)} {@attach (button) => button.focus()}>
+          Keep editing
+        </button>
       </div>
     {/if}
     <SaveProblems {page} {draft} {save} {discard} />
     <div class="toolbar types" role="group" aria-label="Add a card" inert={isPending}>
       <span class="caption">Add</span>
       {#each CARD_TYPES as { type, label, icon, hint } (type)}
-        <button title={hint} onclick={() => add(newCard(type))}
-          ><Icon name={icon} /> {label ?? humanize(type)}</button
-        >
+        <button title={hint} onclick={() => add(newCard(type))}>
+          <Icon name={icon} />
+          {label ?? humanize(type)}
+        </button>
       {/each}
     </div>
   </div>
@@ -159,8 +168,9 @@
           onchange={(event) => addDevice(event.currentTarget.value)}
         >
           <option value="">Start from a device …</option>
-          {#each Object.keys(site?.devices ?? {}).sort() as device (device)}<option>{device}</option
-            >{/each}
+          {#each Object.keys(site?.devices ?? {}).sort() as device (device)}<option value={device}>
+              {device}
+            </option>{/each}
         </select>
       </Empty>
     {:else}
@@ -169,7 +179,7 @@
   </div>
   <aside aria-label="Settings" tabindex="-1" inert={isPending}>
     {#if selected}
-      {@const { id, card } = selected}
+      {const { id, card } = $derived(selected)}
       {#key id}
         <CardForm
           {page}

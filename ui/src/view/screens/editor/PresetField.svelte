@@ -17,9 +17,9 @@
 <label class="form-field">
   Preset
   <select value={preset} data-focus onchange={(event) => onchange(event.currentTarget.value)}>
-    {#each new Set([preset, ...(query.data ?? [])].sort()) as name (name)}<option value={name}
-        >{name || 'Choose …'}</option
-      >{/each}
+    {#each new Set([preset, ...(query.data ?? [])].sort()) as name (name)}<option value={name}>
+        {name || 'Choose …'}
+      </option>{/each}
   </select>
 </label>
 {#if query.error}<p class="quiet">The presets could not be loaded. Retrying.</p>

@@ -36,18 +36,20 @@
       {#each revisions as { revision, author, timeUnixNs, deleted }, i (revision)}
         <li>
           <b>{revision}</b>
-          <span
-            >{author}
-            <span class="quiet"
-              >{formatMoment(Number(timeUnixNs / 1_000_000n), page.site.ms)}{i === 0
+          <span>
+            {author}
+            <span class="quiet">
+              {formatMoment(Number(timeUnixNs / 1_000_000n), page.site.ms)}{i === 0
                 ? ', current'
-                : ''}</span
-            ></span
-          >
+                : ''}
+            </span>
+          </span>
           {#if deleted}Deleted{:else}<button
               aria-label="Open revision {revision}"
-              onclick={() => load(revision)}>Open</button
-            >{/if}
+              onclick={() => load(revision)}
+            >
+              Open
+            </button>{/if}
         </li>
       {/each}
     </ol>

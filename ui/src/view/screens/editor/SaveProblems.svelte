@@ -41,14 +41,14 @@
           Number(current.timeUnixNs / 1_000_000n),
           page.site.ms,
         )}, while you were editing.
-        <a href={page.address.to({ page: 'screens', screen: draft.name, tab: '' })} target="_blank"
-          >See that revision</a
-        >. If you replace it, it stays in the list of revisions.
+        <a href={page.address.to({ page: 'screens', screen: draft.name, tab: '' })} target="_blank">
+          See that revision
+        </a>. If you replace it, it stays in the list of revisions.
       </span>
     {:else}<span>This screen was deleted while you were editing.</span>{/if}
-    <button onclick={() => save(() => draft.saveOver(revision))}
-      >{current ? 'Replace it with mine' : 'Save it again'}</button
-    >
+    <button onclick={() => save(() => draft.saveOver(revision))}>
+      {current ? 'Replace it with mine' : 'Save it again'}
+    </button>
     <button onclick={() => save(() => draft.saveAsNew())}>Save mine as a new screen</button>
     <button onclick={discard}>Discard mine</button>
   </div>

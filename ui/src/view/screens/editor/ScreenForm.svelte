@@ -41,16 +41,16 @@
   {#if stored}
     <div class="toolbar">
       <button onclick={() => (dialog = 'revisions')}><Icon name="history" /> Revisions</button>
-      <GuardedButton {page} call="DeleteDocument" on={ANYWHERE} onclick={() => (dialog = 'delete')}
-        ><Icon name="trash" /> Delete screen</GuardedButton
-      >
+      <GuardedButton {page} call="DeleteDocument" on={ANYWHERE} onclick={() => (dialog = 'delete')}>
+        <Icon name="trash" /> Delete screen
+      </GuardedButton>
     </div>
   {/if}
 </Panel>
 {#if dialog === 'revisions'}
-  <Modal title="Revisions" onclose={close}
-    ><Revisions {page} {name} onload={(screen) => (draft.load(screen), close())} /></Modal
-  >
+  <Modal title="Revisions" onclose={close}>
+    <Revisions {page} {name} onload={(screen) => (draft.load(screen), close())} />
+  </Modal>
 {:else if dialog === 'delete'}
   <Modal title={stored?.screen.title || name} onclose={close}>
     <Review
@@ -59,7 +59,9 @@
       on={ANYWHERE}
       title="Delete the screen"
       send={remove}
-      onclose={close}>It is deleted for all users.</Review
+      onclose={close}
     >
+      It is deleted for all users.
+    </Review>
   </Modal>
 {/if}

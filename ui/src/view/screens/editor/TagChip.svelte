@@ -19,9 +19,9 @@
     {#if page.config.tagOf(tag)}<b>{titleOf(tag, page.config.site)}</b>{/if}
     <span class="small"><Path path={tag} /></span>
   </p>
-  <button class="ghost icon" aria-label="Remove {tag}" onclick={onremove}
-    ><Icon name="close" /></button
-  >
+  <button class="ghost icon" aria-label="Remove {tag}" onclick={onremove}>
+    <Icon name="close" />
+  </button>
   {@render children?.()}
 </div>
 

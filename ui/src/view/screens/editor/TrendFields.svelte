@@ -65,9 +65,9 @@
             value={trace.lane}
             onchange={(event) => update(at, { lane: Number(event.currentTarget.value) })}
           >
-            {#each new Set([0, ...LANES, trace.lane]) as lane (lane)}<option value={lane}
-                >{lane || 'By unit'}</option
-              >{/each}
+            {#each new Set([0, ...LANES, trace.lane]) as lane (lane)}<option value={lane}>
+                {lane || 'By unit'}
+              </option>{/each}
           </select>
         </label>
         <Check
@@ -77,13 +77,9 @@
         />
       </div>
     </details>
-    <span class="log"
-      ><Check
-        text="Log scale"
-        checked={isLog(trace)}
-        onchange={(log) => setLog(trace, at, log)}
-      /></span
-    >
+    <span class="log">
+      <Check text="Log scale" checked={isLog(trace)} onchange={(log) => setLog(trace, at, log)} />
+    </span>
   </TagChip>
 {/each}
 <label class="form-field">
@@ -93,9 +89,9 @@
     onchange={(event) => onchange({ windowS: Number(event.currentTarget.value) })}
   >
     {#each WINDOWS as { name, ms } (name)}<option value={ms / 1_000}>{name}</option>{/each}
-    {#if !WINDOWS.some(({ ms }) => ms === windowS * 1_000)}<option value={windowS}
-        >{formatDuration(windowS * 1_000)}</option
-      >{/if}
+    {#if !WINDOWS.some(({ ms }) => ms === windowS * 1_000)}<option value={windowS}>
+        {formatDuration(windowS * 1_000)}
+      </option>{/if}
   </select>
 </label>
 
