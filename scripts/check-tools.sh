@@ -13,11 +13,11 @@ has_rust() { # VERSION
     printf '%s\n' "$1" "$installed" | sort --version-sort --check=quiet
 }
 
-# The versions of `engines` in ui/package.json.
+# The version of `engines` in ui/package.json.
 has_node() {
-    local major minor
-    IFS=v. read -r _ major minor _ < <(node --version 2>/dev/null)
-    (((major == 20 && minor >= 19) || (major == 22 && minor >= 12) || major > 22))
+    local major
+    IFS=v. read -r _ major _ < <(node --version 2>/dev/null)
+    ((major >= 26))
 }
 
 has_python() {
@@ -28,7 +28,7 @@ rust_version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
 has_rust "$rust_version" || missing+=("Rust $rust_version or later: \`rustup update\`, or https://rustup.rs")
 command -v cc >/dev/null || missing+=("a C compiler: the package gcc")
 if ! has_node || ! command -v npm >/dev/null; then
-    missing+=("Node.js 20.19, or 22.12 or later, with npm: https://nodejs.org
+    missing+=("Node.js 26 or later, with npm: https://nodejs.org
     Without it, \`cargo run -- demo\` and \`cargo test\` work, but have no web UI.")
 fi
 

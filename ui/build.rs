@@ -37,7 +37,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     };
     if let Err(problem) = &dist {
         let message = format!(
-            "the web UI is not included: {problem}. Install Node 20.19 or later with npm, and run `make ui`."
+            "the web UI is not included: {problem}. Install Node 26 or later with npm, and run `make ui`."
         );
         if env::var_os("CARGO_FEATURE_REQUIRE_UI").is_some() {
             return Err(message.into());

@@ -22,10 +22,10 @@ jobs:
         run: |
           version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
           [ "$GITHUB_REF_NAME" = "v$version" ] || { echo "::error::The tag is $GITHUB_REF_NAME, but Cargo.toml has version $version."; exit 1; }
-      - uses: dtolnay/rust-toolchain@1.95.0
+      - uses: dtolnay/rust-toolchain@1.100.1
       - uses: actions/setup-node@v4
         with:
-          node-version: 20
+          node-version: 26
       # `make target-test` gets glibc 2.28 with it.
       - uses: mamba-org/setup-micromamba@v2
         with:

@@ -63,7 +63,7 @@ pub const MISSING_UI_WARNING: Option<&str> = if labkeeper_ui::UI_PRESENT {
     None
 } else {
     Some(
-        "this binary was built without the web UI; install Node 20.19 or later with npm, run `make ui`, and build again",
+        "this binary was built without the web UI; install Node 26 or later with npm, run `make ui`, and build again",
     )
 };
 

@@ -31,11 +31,11 @@ impl SharedState {
     /// Reads the state. Entries that are applied meanwhile are not visible to `reader`.
     pub(crate) fn read<T>(&self, reader: impl FnOnce(&Machine) -> T) -> T {
         let current = self.current.read().clone();
-        // The wait is long if a large entry is being applied. The read is recursive because the
-        // caller may be inside another read.
+        // The wait is long if a large entry is being applied. A read within another read cannot
+        // deadlock, because the applier gives up its wait.
         let machine = current
             .try_read_for(INLINE_WAIT_MAX)
-            .unwrap_or_else(|| run_blocking(|| current.read_recursive()));
+            .unwrap_or_else(|| run_blocking(|| current.read()));
         reader(&machine)
     }
 
@@ -51,9 +51,7 @@ impl SharedState {
         }
 
         // A reader is slow. It keeps the current state, and the change goes to a copy.
-        let copy = Arc::new(RwLock::new(run_blocking(|| {
-            current.read_recursive().clone()
-        })));
+        let copy = Arc::new(RwLock::new(run_blocking(|| current.read().clone())));
         // Lock the copy before publishing it. Otherwise another slow reader could lock it first.
         let mut machine = copy.write();
         *self.current.write() = copy.clone();

@@ -110,8 +110,11 @@ impl Layout {
         };
 
         let mut words: Vec<u16> = bytes
-            .chunks_exact(2)
-            .map(|pair| u16::from_be_bytes([pair[0], pair[1]]))
+            .as_chunks()
+            .0
+            .iter()
+            .copied()
+            .map(u16::from_be_bytes)
             .collect();
         if self.word_order == WordOrder::Little {
             words.reverse();
@@ -244,8 +247,11 @@ pub(super) fn encode_text(text: &[u8], len: u16) -> Result<Vec<u16>, TagValueErr
     let mut bytes = text.to_vec();
     bytes.resize(usize::from(ValueType::Text(len).cells()) * 2, 0);
     Ok(bytes
-        .chunks_exact(2)
-        .map(|pair| u16::from_be_bytes([pair[0], pair[1]]))
+        .as_chunks()
+        .0
+        .iter()
+        .copied()
+        .map(u16::from_be_bytes)
         .collect())
 }
 

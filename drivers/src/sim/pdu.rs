@@ -134,8 +134,11 @@ fn parse_write_multiple(function: u8, first: Register, count: u16, rest: &[u8]) 
     } else {
         RawData::Words(
             payload
-                .chunks_exact(2)
-                .map(|pair| u16::from_be_bytes([pair[0], pair[1]]))
+                .as_chunks()
+                .0
+                .iter()
+                .copied()
+                .map(u16::from_be_bytes)
                 .collect(),
         )
     };

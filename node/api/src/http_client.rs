@@ -178,7 +178,7 @@ fn to_proxy(intercept: &Intercept) -> Result<Proxy, String> {
 
 /// Returns a TLS configuration that trusts no server. reqwest needs one even for plain HTTP.
 fn config_without_certificates() -> ClientConfig {
-    ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    ClientConfig::builder_with_provider(labkeeper_host::tls::provider())
         .with_safe_default_protocol_versions()
         .expect("ring supports the default versions")
         .with_root_certificates(RootCertStore::empty())

@@ -4,7 +4,6 @@
 //! replaces that directory. rustls alone would trust only the file, so the private CA of one server
 //! would cut the node off from all others. Peers and paired hosts must not use this module.
 
-use rustls::crypto::ring;
 use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_native_certs::{CertificateResult, load_certs_from_paths, load_native_certs};
@@ -57,7 +56,7 @@ pub fn host_config() -> Result<ClientConfig, String> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(loaded.certs);
 
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let builder = ClientConfig::builder_with_provider(crate::tls::provider())
         .with_safe_default_protocol_versions()
         .expect("ring supports the default versions");
     Ok(builder.with_root_certificates(roots).with_no_client_auth())

@@ -45,7 +45,7 @@ pub use limit::{ActiveRequest, ConnectionLimit};
 pub use port::Port;
 pub use route::{Route, fetch_unverified_ca};
 pub use store::FOLDER;
-pub use tls::{Tls, is_untrusted};
+pub use tls::{PROVIDER, Tls, is_untrusted};
 
 use labkeeper_model::ErrorCode;
 use std::fmt::Display;

@@ -37,8 +37,8 @@ pub(crate) const HTTP2: &[&str] = &["h2", "http/1.1"];
 
 const HAS_VERSIONS: &str = "ring has cipher suites for every version of TLS";
 
-pub(crate) static PROVIDER: LazyLock<Arc<CryptoProvider>> =
-    LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));
+/// The cryptography for all TLS connections.
+pub static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(labkeeper_host::tls::provider);
 
 /// The client-side TLS configuration for calling a node. Requires TLS 1.3 and a certificate from a
 /// known CA.

@@ -1,11 +1,5 @@
 //! Simulates one seed and prints its trace: `labkeeper-sim SEED [MUTATION] [SCENARIO] [Fast]`.
 
-#![expect(
-    clippy::print_stdout,
-    clippy::print_stderr,
-    reason = "a command-line program that prints its result"
-)]
-
 use labkeeper_sim::mutation::Mutation;
 use labkeeper_sim::scenario::Scenario;
 use labkeeper_sim::{RunOptions, simulate};

@@ -10,10 +10,6 @@ use rand::rngs::StdRng;
 const DEFAULT_SEED: u64 = 11;
 
 /// Returns the seed in `LABKEEPER_SEED`, or else the default, and a generator for it.
-#[expect(
-    clippy::print_stdout,
-    reason = "the test runner shows it when the test fails"
-)]
 pub fn from_environment() -> (u64, StdRng) {
     let configured = std::env::var("LABKEEPER_SEED")
         .ok()

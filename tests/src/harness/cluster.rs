@@ -438,10 +438,6 @@ fn print_tail(name: &str, log: &str) {
     ));
 }
 
-#[expect(
-    clippy::print_stderr,
-    reason = "the test runner shows what a failed test printed"
-)]
 fn eprintln_test(text: &str) {
     eprintln!("{text}");
 }

@@ -15,7 +15,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_tungstenite::{WebSocketStream, client_async};
 use tokio_util::either::Either;
@@ -31,7 +31,7 @@ pub type Socket = WebSocketStream<Either<TcpStream, TlsStream<TcpStream>>>;
 /// Returns a builder of a reqwest client for plain HTTP. reqwest's own constructors panic without a
 /// default cryptography provider, and load the host's CA certificates.
 pub fn plain_client_builder() -> reqwest::ClientBuilder {
-    let tls = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
+    let tls = ClientConfig::builder_with_provider(labkeeper_keys::PROVIDER.clone())
         .with_safe_default_protocol_versions()
         .expect("ring supports the default versions")
         .with_root_certificates(RootCertStore::empty())
@@ -81,9 +81,8 @@ impl HttpClient {
         for certificate in CertificateDer::pem_slice_iter(ca.unwrap_or_default().as_bytes()) {
             roots.add(certificate?)?;
         }
-        let config =
-            ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
-                .with_safe_default_protocol_versions()?;
+        let config = ClientConfig::builder_with_provider(labkeeper_keys::PROVIDER.clone())
+            .with_safe_default_protocol_versions()?;
         let config = config.with_root_certificates(roots).with_no_client_auth();
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);

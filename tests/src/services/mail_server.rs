@@ -20,7 +20,6 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::PrivatePkcs8KeyDer;
 
 /// A self-signed server certificate for 127.0.0.1. A client that trusts it trusts no other server.
@@ -36,7 +35,7 @@ impl Certificate {
     pub fn new() -> anyhow::Result<Self> {
         let self_signed = rcgen::generate_simple_self_signed(vec!["127.0.0.1".to_owned()])?;
         let key = PrivatePkcs8KeyDer::from(self_signed.signing_key.serialize_der());
-        let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let config = ServerConfig::builder_with_provider(labkeeper_keys::PROVIDER.clone())
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
             .with_single_cert(vec![self_signed.cert.der().clone()], key.into())

@@ -164,7 +164,6 @@ async fn web_ui_follows_node_upgrades_additions_and_removals() -> anyhow::Result
 }
 
 /// `LABKEEPER_WRITE=benches/results.md` writes the results to that file.
-#[expect(clippy::print_stdout, reason = "a benchmark prints its report")]
 async fn web_ui_stays_within_its_performance_budgets() -> anyhow::Result<()> {
     let mut cluster = Setup::new(3, lab::site_with_10k_tags()?).start().await?;
     let mut counters = JoinSet::new();

@@ -217,7 +217,6 @@ fn only_the_last_node_owns() -> anyhow::Result<Lab> {
 }
 
 /// Injects the fault, lets it last, repairs it, and reports every check that failed.
-#[expect(clippy::print_stdout, reason = "the test runner shows the output")]
 async fn run(lab: Lab, fault: Step, symptoms: Symptoms) -> anyhow::Result<()> {
     if let Err(error) = fault.allowed() {
         labkeeper_tests::skip::unsupported(format_args!("{error:#}"));

@@ -48,7 +48,9 @@ fn display(rfc3339: &str, format: &str) -> String {
 }
 
 fn in_zone(time: Timestamp, zone: &TimeZone, format: &str) -> String {
-    time.to_zoned(zone.clone()).strftime(format).to_string()
+    time.to_zoned_datetime(zone.clone())
+        .strftime(format)
+        .to_string()
 }
 
 #[cfg(test)]

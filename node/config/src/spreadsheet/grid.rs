@@ -14,7 +14,7 @@ use csv::StringRecord;
 use std::borrow::Cow;
 
 /// The separators to try if the file has no `sep=` line.
-const SEPARATORS: [u8; 3] = [b',', b';', b'\t'];
+const SEPARATORS: [u8; 3] = *b",;\t";
 /// The number of rows that are searched for the header. This allows for a title, an author, a date
 /// and some empty rows.
 const TITLE_ROWS_MAX: usize = 20;

@@ -94,7 +94,7 @@ proptest! {
         let text = format!("{days} {}-{}", clock(from), clock(from + length));
         let hours = Hours::parse(&text).expect("valid hours");
 
-        let date = jiff::Timestamp::from_second(second).expect("a time").to_zoned(TimeZone::UTC);
+        let date = jiff::Timestamp::from_second(second).expect("a time").to_zoned_datetime(TimeZone::UTC);
         let day = usize::try_from(date.weekday().to_monday_zero_offset()).expect("a weekday");
         let minute = i64::from(date.hour()) * 60 + i64::from(date.minute());
         let is_day = (day + 7 - first_day) % 7 < day_count;

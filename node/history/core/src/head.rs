@@ -488,7 +488,7 @@ impl Head {
             .map(|tag| i64::from(tag.every_ms))
             .max()
             .unwrap_or(0);
-        Some(first.span.from_ms + 2 * every_ms).filter(|_| !first.span.is_imported())
+        (!first.span.is_imported()).then_some(first.span.from_ms + 2 * every_ms)
     }
 
     /// Updates the flush state of a segment after a corrupt file was found. `in_files` gives the

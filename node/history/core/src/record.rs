@@ -220,8 +220,8 @@ impl Record {
 
         let end = HEADER_BYTES + length;
         let intact = crc32fast::hash(message) == u32::from_le_bytes([c0, c1, c2, c3]);
-        let record = Some(message)
-            .filter(|_| intact)
+        let record = intact
+            .then_some(message)
             .and_then(|message| decode(message).ok().flatten());
         record
             .map(|record| (record, end))
@@ -241,10 +241,10 @@ fn decode(message: &[u8]) -> Result<Option<Record>, prost::DecodeError> {
     } = v1::HistoryRecord::decode(message)?;
 
     let size = usize::try_from(body_bytes).unwrap_or(usize::MAX);
-    let Some(body) = Some(body)
-        .filter(|_| size <= BODY_BYTES_MAX)
-        .and_then(|body| zstd::bulk::decompress(&body, size).ok())
-    else {
+    if size > BODY_BYTES_MAX {
+        return Ok(None);
+    }
+    let Ok(body) = zstd::bulk::decompress(&body, size) else {
         return Ok(None);
     };
 

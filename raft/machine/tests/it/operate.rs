@@ -250,12 +250,12 @@ fn action_that_needs_a_value_is_rejected_without_one() {
     let mut lab = Lab::new();
     let mut site = site();
     lab.raise_level(FeatureLevel::Four);
-    for (_, tag) in site
+    for tag in site
         .devices
         .get_mut("plc-1")
         .expect("the device")
         .tags
-        .iter_mut()
+        .values_mut()
     {
         tag.action = Some(Box::new(ActionSpec {
             needs_value: true,

@@ -3,11 +3,6 @@
 //!
 //! With `LABKEEPER_ALL_FAILURES=1`, the tests count how many seeds detect each mutation.
 
-#![expect(
-    clippy::print_stdout,
-    reason = "prints how many seeds detected the mutation"
-)]
-
 use labkeeper_sim::mutation::Mutation;
 use labkeeper_sim::scenario::Scenario;
 use labkeeper_sim::{RunOptions, runner};

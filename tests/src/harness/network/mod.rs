@@ -99,10 +99,6 @@ impl Network {
     ///
     /// # Errors
     /// Fails if there are no free ports, or this host does not support the requested backend.
-    #[expect(
-        clippy::print_stdout,
-        reason = "the test output should show which network backend was used"
-    )]
     pub async fn start(
         count: usize,
         devices: &[SocketAddr],

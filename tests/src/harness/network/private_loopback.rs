@@ -23,10 +23,6 @@ pub struct PrivateLoopback {
 
 impl PrivateLoopback {
     /// Moves the current thread into a new namespace. A log is written to `dir`.
-    #[expect(
-        clippy::print_stdout,
-        reason = "the test output should show which network was used"
-    )]
     pub async fn enter(dir: &Path) -> anyhow::Result<Self> {
         if let Err(error) = allowed() {
             println!("using the host's own ports: {error:#}");

@@ -9,11 +9,6 @@
 //! `LABKEEPER_NODES=5` runs only that cluster size. `LABKEEPER_WRITE=benches/results.md` writes the
 //! results to that file.
 
-#![expect(
-    clippy::print_stdout,
-    reason = "a test that runs for an hour must show its progress"
-)]
-
 mod external_clients;
 mod instruments;
 mod subscriber;

@@ -140,10 +140,6 @@ impl Site {
         .await
     }
 
-    #[expect(
-        clippy::print_stdout,
-        reason = "the test runner shows what a failed test printed"
-    )]
     async fn check_undisturbed(&self, cause: &str) -> anyhow::Result<()> {
         let gap = self.next_gap().await?;
         let session = session(&self.client).await?;

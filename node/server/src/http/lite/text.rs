@@ -51,7 +51,7 @@ pub(super) fn date_and_time(time: Timestamp, zone: &TimeZone) -> [String; 3] {
     // represent.
     let zoned = jiff::Timestamp::from_nanosecond(i128::from(time.0))
         .unwrap_or_default()
-        .to_zoned(zone.clone());
+        .to_zoned_datetime(zone.clone());
     ["%F", "%T", "%Z"].map(|format| zoned.strftime(format).to_string())
 }
 

@@ -100,7 +100,6 @@ pub(super) fn run(seed: u64, disabled: Option<Rule>, is_traced: bool) -> Result<
 impl World {
     fn trace(&self, what: &dyn std::fmt::Debug) {
         if self.is_traced {
-            #[expect(clippy::print_stdout, reason = "the user has asked for the trace")]
             {
                 println!("{:6} {:?}: {what:?}", self.now, self.device);
             }
