@@ -15,7 +15,7 @@ use reqwest::{Client, Proxy, Url, redirect, retry};
 use rustls::{ClientConfig, RootCertStore};
 use std::error::Error as _;
 use std::net::IpAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -272,7 +272,10 @@ mod tests {
         // The server is also configured as the proxy. A request through the proxy would name the
         // whole URL.
         let client = HttpClient {
-            proxies: Matcher::builder().all(format!("http://{address}")).build(),
+            proxies: Matcher::builder()
+                .all(format!("http://{address}"))
+                .build_strict()
+                .expect("a proxy"),
             ..HttpClient::new(100)
         };
         let response = client
@@ -330,7 +333,8 @@ mod tests {
         let client = HttpClient {
             proxies: Matcher::builder()
                 .http(format!("http://lab:word@{address}"))
-                .build(),
+                .build_strict()
+                .expect("a proxy"),
             ..HttpClient::new(100)
         };
         client
@@ -358,7 +362,8 @@ mod tests {
         let (address, request) = server("HTTP/1.1 403 Forbidden\r\n\r\n").await;
         let proxies = Matcher::builder()
             .https(format!("http://{address}"))
-            .build();
+            .build_strict()
+            .expect("a proxy");
         let client = HttpClient {
             proxies,
             body_bytes_max: 100,

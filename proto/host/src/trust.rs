@@ -9,7 +9,6 @@ use rustls::{ClientConfig, RootCertStore};
 use rustls_native_certs::{CertificateResult, load_certs_from_paths, load_native_certs};
 use std::env;
 use std::path::Path;
-use std::sync::Arc;
 
 /// The directories of the host's CAs, in the Debian and the Red Hat layout.
 const HOST_DIRECTORIES: [&str; 2] = ["/etc/ssl/certs", "/etc/pki/tls/certs"];

@@ -79,7 +79,8 @@ async fn connect_and_accept(
 async fn browse(address: SocketAddr, ca: &str, name: &'static str) -> TestResult {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(ca.as_bytes())?)?;
-    let config = rustls::ClientConfig::builder()
+    let config = rustls::ClientConfig::builder_with_provider(labkeeper_keys::PROVIDER.clone())
+        .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
         .with_no_client_auth();
     tokio_rustls::TlsConnector::from(Arc::new(config))

@@ -200,7 +200,7 @@ mod tests {
                 "seed {seed}: {} actions in ten minutes",
                 actions.len()
             );
-            for pair in actions.chunks_exact(2) {
+            for pair in actions.as_chunks::<2>().0 {
                 let [
                     (faulted, NemesisAction::Kill(node) | NemesisAction::Freeze(node)),
                     (recovered, NemesisAction::Recover(recovered_node)),

@@ -61,7 +61,7 @@ impl Listener {
         let server = SocketAddrV4::new(listen.address, tcp.local_addr()?.port());
 
         // Some clients search at the limited broadcast address instead of the network's.
-        let everyone = Some(Ipv4Addr::BROADCAST).filter(|_| !listen.address.is_loopback());
+        let everyone = (!listen.address.is_loopback()).then_some(Ipv4Addr::BROADCAST);
         let addresses = [Some(listen.address), interface.broadcast, everyone]
             .into_iter()
             .flatten();
