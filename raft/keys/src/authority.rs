@@ -6,7 +6,7 @@ use crate::{KeyError, random};
 use labkeeper_proto::v1::AuthorityKeys;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose,
-    PublicKeyData as _, date_time_ymd,
+    PKCS_ECDSA_P256_SHA256, PublicKeyData as _, date_time_ymd,
 };
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
@@ -41,9 +41,14 @@ impl Ca {
     }
 }
 
+/// Generates a key of the only type that nodes of all versions accept. rcgen's default is another.
+pub(crate) fn generate_key() -> Result<KeyPair, KeyError> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(KeyError::unusable)
+}
+
 /// Generates a CA, together with a key for encrypting secrets. The two are always rotated together.
 pub(crate) fn generate() -> Result<AuthorityKeys, KeyError> {
-    let key = KeyPair::generate().map_err(KeyError::unusable)?;
+    let key = generate_key()?;
     let certificate = params(&key).self_signed(&key).map_err(KeyError::unusable)?;
     Ok(AuthorityKeys {
         certificate: certificate.der().to_vec(),

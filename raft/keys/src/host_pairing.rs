@@ -4,7 +4,8 @@
 //! and a rotation of the CA keeps them valid.
 
 use crate::KeyError;
-use rcgen::{CertificateParams, DnType, KeyPair};
+use crate::authority::generate_key;
+use rcgen::{CertificateParams, DnType};
 
 /// A new pairing, as PEM. It does not implement `Debug`, which would print the keys.
 pub struct HostPairing {
@@ -33,7 +34,7 @@ impl HostPairing {
 /// Returns a certificate and its key. It is valid from 1975 to 4096, so a wrong clock cannot
 /// disconnect a host.
 fn self_signed(name: &str) -> Result<(String, String), KeyError> {
-    let key = KeyPair::generate().map_err(KeyError::unusable)?;
+    let key = generate_key()?;
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, name);
     Ok((

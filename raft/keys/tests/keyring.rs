@@ -149,13 +149,12 @@ async fn site_ca_appended_to_a_foreign_certificate_is_not_trusted() -> TestResul
         .1
         .ca()
         .ok_or("an authority")?;
-    let self_signed = rcgen::generate_simple_self_signed([labkeeper_keys::NODE_NAME.to_owned()])?;
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+    let self_signed =
+        rcgen::CertificateParams::new([labkeeper_keys::NODE_NAME.to_owned()])?.self_signed(&key)?;
     let (dir, impostor) = empty_keyring()?;
     let file = dir.path().join("both.pem");
-    fs::write(
-        &file,
-        self_signed.cert.pem() + &ca.pem() + &self_signed.signing_key.serialize_pem(),
-    )?;
+    fs::write(&file, self_signed.pem() + &ca.pem() + &key.serialize_pem())?;
     impostor.set_external_certificate(ExternalCertificate::open(&file, &file)?);
     let mut server = listening(|listener| Port::http(listener, impostor, limit())).await?;
     assert!(is_untrusted(

@@ -65,9 +65,7 @@ impl Keyring {
         let record = match store::read(data_dir)? {
             Some(record) => record,
             None => KeyringRecord {
-                key: rcgen::KeyPair::generate()
-                    .map_err(KeyError::unusable)?
-                    .serialize_der(),
+                key: crate::authority::generate_key()?.serialize_der(),
                 ..Default::default()
             },
         };
