@@ -5,6 +5,8 @@ import pty
 import re
 import subprocess
 
+from harness import until
+
 LEVEL, LEAK, PICKY = (f"furnace/rack/{tag}" for tag in ("level", "leak", "picky"))
 
 
@@ -55,10 +57,15 @@ def test_short_forms(site, lab):
     assert site.json("audit")[0] == site.json("audit", "ls")[0]
     site.cli("history", LEVEL, "--from", "10m")
 
-    # Only samples need fractions of a second.
+
+def test_only_samples_have_fractions_of_a_second_on_a_terminal(site, lab):
     fraction = r" \d\d:\d\d:\d\d(\.\d+)?\+00:00"
     assert set(re.findall(fraction, on_terminal(site, "audit")[1])) == {""}
-    rows = on_terminal(site, "history", LEVEL, "--from", "10m")[1].splitlines()
+
+    # With more samples than points, the rows would be means.
+    history = ("history", LEVEL, "--from", "10m", "--points", "10000")
+    until(lambda: "good" in site.cli(*history), "a sample is recorded")
+    rows = on_terminal(site, *history)[1].splitlines()
     samples = "".join(row for row in rows if "good" in row)
     assert {len(each) for each in re.findall(fraction, samples)} == {len(".123")}
 
