@@ -359,6 +359,16 @@ def test_record_counts_the_rows_of_a_killed_script(site, lab):
     until(lambda: lab.get_run(run).rows == 2, "the record has both rows")
 
 
+def test_command_line_shows_the_rows_of_a_run_in_progress(site, lab):
+    with lab.record_run("so far") as run:
+        for x in range(3):
+            run.record(x=x)
+        run.flush()
+        shown = site.cli("runs", "show", str(lab.get_run(run).id))
+
+    assert re.search(r"^rows:? +3$", shown, re.MULTILINE), shown
+
+
 def test_parameters_of_a_sweep_keep_their_units(lab):
     lab.set("furnace/rack/level", 2, wait="verified")
     with lab.record_run(

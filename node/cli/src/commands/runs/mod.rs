@@ -82,7 +82,10 @@ pub(crate) async fn run(args: RunsArgs) -> Result<(), CliError> {
         RunsCommand::Show(args) => {
             let client = Client::new(&args.client)?;
             let mut run = fetch(&client, args.id).await?;
-            list::count_rows_so_far(&client, &mut run).await;
+            // JSON has the run's record, as in the released versions.
+            if !args.client.json {
+                list::count_rows_so_far(&client, &mut run).await;
+            }
             list::show(&args.client, &run)
         }
         RunsCommand::Queue(args) => list::queues(args).await,
