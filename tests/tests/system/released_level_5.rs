@@ -98,9 +98,12 @@ pub(crate) async fn check_snapshot_additions(admin: &Admin) -> anyhow::Result<()
     admin.check_outputs(SNAPSHOT_ADDITIONS).await
 }
 
-/// Empties a cell in which version 0.5 printed a mean. The only hour with equal samples lies in a gap.
+/// Empties a cell in which version 0.5 printed a mean.
 fn without_mean(line: &str) -> &str {
-    if line.starts_with("time,") {
+    // This hour has only the last sample of an import, which is at its start.
+    const HOUR_OF_ONE_SAMPLE: &str = "2026-11-12T06:00:00.000Z,";
+
+    if line.starts_with("time,") || line.starts_with(HOUR_OF_ONE_SAMPLE) {
         return line;
     }
     line.split_inclusive(',').next().unwrap_or(line)
