@@ -209,12 +209,17 @@ fn sort_runs(mut runs: Vec<SampleRun>, imported: &[TagPart<'_>]) -> Vec<SampleRu
 /// Within an import, that is the time of its last sample, because [`drop_bad_readings`] depends on
 /// all readings since then.
 pub fn recorded_since_ms(imported: &[TagPart<'_>], from_ms: i64) -> i64 {
-    if !covers(imported, from_ms) {
-        return from_ms;
-    }
-
     let earlier = sample_times(imported).filter(|time_ms| *time_ms <= from_ms);
-    earlier.max().unwrap_or(from_ms)
+    let Some(sample_ms) = earlier.max() else {
+        return from_ms;
+    };
+
+    // A removal can end an import after its last sample, and after the last reading too.
+    if covers(imported, from_ms) || covers(imported, sample_ms) {
+        sample_ms
+    } else {
+        from_ms
+    }
 }
 
 /// Returns whether a reading that is not bad lies in a period. It ends an imported value, so earlier
