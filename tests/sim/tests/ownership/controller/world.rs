@@ -100,9 +100,7 @@ pub(super) fn run(seed: u64, disabled: Option<Rule>, is_traced: bool) -> Result<
 impl World {
     fn trace(&self, what: &dyn std::fmt::Debug) {
         if self.is_traced {
-            {
-                println!("{:6} {:?}: {what:?}", self.now, self.device);
-            }
+            println!("{:6} {:?}: {what:?}", self.now, self.device);
         }
     }
 
