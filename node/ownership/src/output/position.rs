@@ -11,6 +11,7 @@ use crate::Moment;
 use crate::arrival::{Motion, START_DELAY_MAX};
 use labkeeper_model::Value;
 use labkeeper_model::site::{POSITION_LAG_MAX, PositionSource, TagSpec};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 /// The decimal places to which a device may round.
@@ -21,6 +22,9 @@ const DIGIT_SHARE_MAX: f64 = 0.005;
 /// How long a device that reports a move may stay where it is. A magnet first heats its persistent
 /// switch and ramps its leads, which takes a few minutes.
 const PREPARATION_MAX: Duration = Duration::from_secs(300);
+/// How many earlier steps a stored target may still show. They cover one second at the shortest
+/// interval between steps.
+const EARLIER_STEPS_MAX: usize = 10;
 
 /// The last digit that a device has shown. A slow ramp must lead by that much to move it at all.
 #[derive(Debug, Default)]
@@ -73,6 +77,8 @@ pub(super) struct Position {
     reading: f64,
     /// The last step that may have reached the device.
     step: Option<f64>,
+    /// The values before that step, oldest first.
+    earlier_steps: VecDeque<f64>,
     /// The distance of the previous reading from that step, and the largest one since that step.
     distance: Option<f64>,
     farthest: f64,
@@ -95,6 +101,7 @@ impl Position {
             rate_per_s,
             reading,
             step: None,
+            earlier_steps: VecDeque::new(),
             distance: None,
             farthest: 0.0,
             closest: None,
@@ -111,6 +118,11 @@ impl Position {
     }
 
     pub(super) fn handle_step(&mut self, step: f64) {
+        if self.earlier_steps.len() == EARLIER_STEPS_MAX {
+            self.earlier_steps.pop_front();
+        }
+        self.earlier_steps.push_back(self.value());
+
         self.step = Some(step);
         self.distance = None;
         self.farthest = 0.0;
@@ -163,34 +175,23 @@ impl Position {
             };
         }
 
-        // A timeout of a whole move or of a temperature does not say how often a value is renewed.
-        let is_renewal_time = spec.own_reading().is_some()
-            && spec.tag().done.is_none()
-            && verify_timeout(spec) <= POSITION_LAG_MAX;
-
         if (reading - self.moved_to).abs() > tolerance {
-            let has_stalled = (step - self.step_at_move).abs() > tolerance + margin;
-            self.has_fallen_behind |= has_stalled && !is_renewal_time;
             self.moved_to = reading;
             self.step_at_move = step;
         }
-        let unanswered = (step - self.step_at_move).abs();
-        let silence_max = if is_renewal_time {
-            response_time
-        } else {
-            TagSpec::VERIFY_TIMEOUT_DEFAULT
-        };
-        let is_responding = unanswered <= tolerance + allowance(silence_max);
 
-        // A measured value may lag for as long as `verify` declares. One that does not move at all
-        // may belong to a device that ignores the steps. After a stall, a device catches up at its
-        // own speed, and further steps would keep it at that speed.
+        // Only the position can show that a write-only device ignores its steps.
+        let unanswered = (step - self.step_at_move).abs();
+        let is_responding = spec.own_reading().is_some()
+            || unanswered <= tolerance + allowance(TagSpec::VERIFY_TIMEOUT_DEFAULT);
+
+        // A device makes up for its lag at its own speed, so it may lag only as far as the site has
+        // declared. After a stall, further steps would keep it at that speed.
         let is_true_position = is_measured && response_time <= POSITION_LAG_MAX;
         let is_catching_up = is_true_position && self.has_fallen_behind;
-        let lag_max = if is_measured && is_responding && !is_catching_up {
-            allowance(response_time)
-        } else {
-            margin
+        let lag_max = match declared_lag(spec) {
+            Some(lag) if is_measured && is_responding && !is_catching_up => allowance(lag),
+            _ => margin,
         };
         let distance = (reading - step).abs();
         self.has_fallen_behind |= distance > lag_max;
@@ -207,8 +208,14 @@ impl Position {
         let previous = self.distance.replace(distance);
         self.farthest = self.farthest.max(distance);
         let is_there = distance <= tolerance + digit;
-        let needs_proof = is_measured && !self.is_to_safe && self.step.is_some();
+        let can_pause = !self.is_to_safe && self.step.is_some();
+        let needs_proof = is_measured && can_pause;
         let (is_obeying, stall_time) = match motion {
+            // A stored target shows what was written, at worst late. Any other value is a person's.
+            _ if can_pause && !is_measured && is_only_a_target(spec) => {
+                let error_max = tolerance + digit + spec.rounding_error(&Value::F64(step));
+                (self.was_written(reading, error_max), response_time)
+            }
             Motion::AtRest if needs_proof => (is_there, response_time.min(POSITION_LAG_MAX)),
             Motion::Moving(_) if needs_proof => {
                 let is_closer = previous.is_some_and(|previous| distance < previous)
@@ -238,6 +245,18 @@ impl Position {
             Comparison::Undecided
         }
     }
+
+    /// Returns whether a reading shows the last step, or one shortly before it.
+    fn was_written(&self, reading: f64, error_max: f64) -> bool {
+        let mut steps = self.earlier_steps.iter().chain(&self.step);
+        steps.any(|step| (reading - step).abs() <= error_max)
+    }
+}
+
+/// Returns whether the site has declared another tag as the position. The tag's own reading then
+/// does not move by itself.
+fn is_only_a_target(spec: &OutputSpec) -> bool {
+    spec.tag().position.is_some() && spec.separate_position().is_some()
 }
 
 /// Returns how long the position may take to respond to a write.
@@ -266,6 +285,17 @@ fn measured_response_time(spec: &OutputSpec) -> Duration {
         return response_time.min(POSITION_LAG_MAX);
     }
     verify_timeout(spec)
+}
+
+/// Returns how long a separate position may lag behind the steps. Returns `None` if the tag's
+/// timeout is that of a whole move, which says nothing about a lag.
+fn declared_lag(spec: &OutputSpec) -> Option<Duration> {
+    let tag = spec.tag();
+    let is_long = tag.position.is_some() && verify_timeout(spec) > POSITION_LAG_MAX;
+    if tag.done.is_some() || is_long {
+        return None;
+    }
+    Some(measured_response_time(spec))
 }
 
 /// Returns the tag's verify timeout, but at least the default.

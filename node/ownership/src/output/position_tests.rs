@@ -359,10 +359,10 @@ fn magnet_catches_up_after_a_short_stall_before_its_next_step() {
             rig.run(3_000).equipment.speed = 0.0;
             rig.run(stall_ms).equipment.speed = 0.8;
 
-            // The steps of 2.5 s may be waiting. Further ones would keep it at its own speed.
+            // The steps of 1.5 s may be waiting. Further ones would keep it at its own speed.
             let step = rig.equipment.target.expect("a step");
             let waiting = rig.equipment.actual - step;
-            assert!(waiting < 0.75, "{stall_ms} ms: {waiting}");
+            assert!(waiting < 0.4, "{stall_ms} ms: {waiting}");
 
             while rig.equipment.actual - step > 0.25 {
                 assert_eq!(rig.equipment.target, Some(step), "{stall_ms} ms");
@@ -370,6 +370,75 @@ fn magnet_catches_up_after_a_short_stall_before_its_next_step() {
             }
             assert_eq!(rig.run(60_000).equipment.actual, 0.0);
         }
+    }
+}
+
+#[test]
+fn steps_lead_a_stalled_or_slow_magnet_by_one_second_and_one_step() {
+    const RATE: f64 = 0.32;
+    // The tolerance and the last digit add a little.
+    const LEAD_MAX: f64 = RATE * 1.5 + 0.04;
+
+    for has_done in [true, false] {
+        for (speed, target) in [(0.0, 7.0), (0.0, 0.0), (0.2, 7.0), (0.2, 0.0)] {
+            let mut tag = magnet(Some(RATE), Some("actual"));
+            tag.done = tag.done.filter(|_| has_done);
+            let mut rig = Rig::set(tag, Equipment::at_rest(4.0, 4.0, speed), target, Committed);
+
+            for _ in 0..80 {
+                let equipment = &rig.run(100).equipment;
+                let lead = (equipment.target.expect("a step") - equipment.actual).abs();
+                assert!(lead <= LEAD_MAX, "{has_done}, {speed}, {target}: {lead}");
+            }
+
+            rig.equipment.speed = 0.8;
+            assert_eq!(rig.run(20_000).equipment.actual, target);
+        }
+    }
+}
+
+#[test]
+fn lower_target_at_the_panel_pauses_the_ramp_of_a_slow_magnet() {
+    const RATE: f64 = 0.64;
+
+    let mut judged = 0;
+    for start_ms in (4_000..12_000).step_by(700) {
+        for ahead in [0.0, 0.1, 0.2, 0.3] {
+            let tag = magnet(Some(RATE), Some("actual"));
+            let mut rig = Rig::set(tag, Equipment::at_rest(0.0, 0.0, 0.4), 7.1, Committed);
+            rig.run(start_ms).run_to_next_write().run(100);
+
+            // The magnet keeps its direction, so only the tag itself shows the change.
+            let chosen = rig.equipment.actual + ahead;
+            if rig.writes.iter().any(|step| (step - chosen).abs() < 0.04) {
+                // No reading tells that value from a step that is shown late.
+                continue;
+            }
+            rig.equipment.target = Some(chosen);
+            rig.equipment.goal = Some(chosen);
+
+            rig.run(20_000);
+            assert!(rig.pause.is_some(), "{start_ms} ms, {ahead}");
+            assert_eq!(rig.equipment.actual, chosen, "{start_ms} ms, {ahead}");
+            judged += 1;
+        }
+    }
+    assert!(judged >= 30, "{judged}");
+}
+
+#[test]
+fn ramp_goes_on_if_its_stored_target_is_shown_late_or_rounded() {
+    for (delay_ms, digit) in [(700, None), (1_500, None), (0, Some(0.01))] {
+        let equipment = Equipment {
+            target_delay_ms: delay_ms,
+            target_digit: digit,
+            ..Equipment::at_rest(0.0, 0.0, 1.0)
+        };
+        let mut rig = Rig::set(declared_magnet(), equipment, 3.0, Committed);
+
+        // A delay within the allowed second costs no time.
+        let time_ms = if delay_ms < 1_000 { 32_000 } else { 60_000 };
+        assert_eq!(rig.run(time_ms).equipment.actual, 3.0, "{delay_ms} ms");
     }
 }
 

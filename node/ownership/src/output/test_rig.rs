@@ -61,6 +61,9 @@ pub(super) fn magnet(rate: Option<f64>, position: Option<&str>) -> TagSpec {
 pub(super) struct Equipment {
     /// The stored target; `None` if it is undefined.
     pub(super) target: Option<f64>,
+    /// How late the stored target is shown, and the digit to which it is rounded.
+    pub(super) target_delay_ms: u64,
+    pub(super) target_digit: Option<f64>,
     pub(super) actual: f64,
     /// Where it is going; `None` at rest.
     pub(super) goal: Option<f64>,
@@ -121,6 +124,8 @@ pub(super) struct Rig {
     /// The request in progress, and when it is performed.
     request: Option<(Operation, u64)>,
     polled: Facts,
+    /// The time of each write, and the stored target before it.
+    replaced_targets: Vec<(u64, Option<f64>)>,
 }
 
 impl Rig {
@@ -199,6 +204,7 @@ impl Rig {
             now_ms: 0,
             request: Some((Operation::Wait, 0)),
             polled: Facts::default(),
+            replaced_targets: vec![],
         }
     }
 
@@ -251,7 +257,15 @@ impl Rig {
 
     fn own(&self) -> Option<Sample> {
         self.spec.own_reading()?;
-        Some(self.sample(self.equipment.target))
+
+        let is_hidden = |written_ms: u64| written_ms + self.equipment.target_delay_ms > self.now_ms;
+        let hidden_write = self.replaced_targets.iter().find(|(at, _)| is_hidden(*at));
+        let mut shown = hidden_write.map_or(self.equipment.target, |(_, earlier)| *earlier);
+
+        if let Some(digit) = self.equipment.target_digit {
+            shown = shown.map(|value| (value / digit).round() * digit);
+        }
+        Some(self.sample(shown))
     }
 
     fn actual(&self) -> Sample {
@@ -334,7 +348,8 @@ impl Rig {
 
     fn write(&mut self, value: &Value) -> Event {
         let value = value.as_f64().unwrap_or_default();
-        self.equipment.target = Some(value);
+        let earlier = self.equipment.target.replace(value);
+        self.replaced_targets.push((self.now_ms, earlier));
         if self.equipment.refuses_writes_while_moving && self.equipment.goal.is_some() {
             return Event::Faulted("it is busy".into());
         }
