@@ -69,6 +69,34 @@ async fn takeover_during_a_ramp_continues_from_the_reading() -> anyhow::Result<(
 }
 
 #[tokio::test]
+async fn value_lowered_at_the_device_during_a_takeover_pauses_the_ramp() -> anyhow::Result<()> {
+    let mut cluster = start_cluster(v1::Takeover::Adopt).await?;
+    let owner = cluster.owner("cryo").await?;
+    let others = cluster.clients_except(owner);
+    let address = address(&others[0]).await?;
+    set_anywhere(&others, 0, setpoint(TAG, Kind::Number(90.0))).await?;
+
+    for client in &others {
+        wait::until("a relayed step", wait::SOON, || async {
+            let sample = client.reading(TAG).await?.sample.context("a sample")?;
+            let value = sample.value.and_then(number);
+            ensure!(value.is_some_and(|value| value > 15.0), "{value:?}");
+            Ok(())
+        })
+        .await?;
+    }
+
+    // The value lies between the ramp's start and its target.
+    cluster.nodes[owner].kill9()?;
+    write_directly(&address, 5.0).await?;
+
+    crate::backups::wait_for_transition(&others[0], "system/outage/site", "RAISED").await?;
+    let last = steps(&cluster).await?.pop().context("a write")?;
+    assert_eq!(last.1, 5.0);
+    cluster.finish()
+}
+
+#[tokio::test]
 async fn ramp_whose_device_changed_in_an_outage_waits_for_an_operator() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(1).await?;
     let endpoints = cluster.endpoints();

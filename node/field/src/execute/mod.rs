@@ -55,6 +55,7 @@ impl Execution {
             is_inherited,
             has_kept_owner: is_inherited
                 && cluster.read(|machine| machine.has_kept_owner(&segment.name)),
+            earlier_reading: segment.ramp_readings.take(&record.tag),
         };
         let demand = Demand::command(spec.clone(), Arc::clone(record), start)?;
 

@@ -18,6 +18,7 @@ pub mod node_clock;
 pub mod owner_alarms;
 pub mod probes;
 pub mod quarantine;
+mod ramp_readings;
 pub mod read_only;
 pub mod reconfigure;
 mod restarts;
@@ -88,6 +89,8 @@ pub struct Segment {
     pub recording: Arc<Recording>,
     /// Finds work whose device has restarted.
     pub(crate) restarts: Arc<restarts::Restarts>,
+    /// How far the previous owner's ramps had come.
+    pub(crate) ramp_readings: Arc<ramp_readings::RampReadings>,
     raw_readings: Arc<RawReadings>,
     buses: Buses,
     calculator: Arc<SegmentCalculator>,
@@ -198,6 +201,7 @@ impl Segment {
             context.report_restart(&name, &site);
         }
 
+        let ramp_readings = ramp_readings::RampReadings::collect(&context, &site, &name);
         let recording = Arc::new(context.start_recording(&name, epoch, &cause.to_string(), &site));
         let raw_readings = Arc::new(RawReadings::new(recording.tags()));
         let inputs = TagInputs::new(
@@ -219,6 +223,7 @@ impl Segment {
             owner_alarms: Arc::default(),
             outputs: Arc::default(),
             restarts: Arc::default(),
+            ramp_readings: Arc::new(ramp_readings),
             alarm_feed: Arc::new(AlarmFeed::new(recording.tags().cloned())),
             recording,
             calculator: SegmentCalculator::new(&context, &site, &name, &raw_readings),

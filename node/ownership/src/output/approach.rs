@@ -4,7 +4,7 @@
 use super::location::{Location, number};
 use super::position::{Comparison, response_time};
 use super::tracking::{Digits, Finding, Tracking};
-use super::{Facts, Operation, OutputSpec, PositionReadings, Request, Response};
+use super::{EarlierReading, Facts, Operation, OutputSpec, PositionReadings, Request, Response};
 use crate::Moment;
 use crate::arrival::START_DELAY_MAX;
 use crate::job::Event;
@@ -48,6 +48,8 @@ pub(super) struct Approach {
     tracking: Option<Tracking>,
     /// Whether the ramp continues an earlier one, whose last step is the device's stored target.
     is_continued: bool,
+    /// How far that earlier ramp had come, if this is known.
+    pub(super) earlier_reading: Option<EarlierReading>,
     /// The last step that may have reached the device. It outlasts a restart of the ramp.
     pub(super) last_step: Option<f64>,
     /// Whether the step that is due has waited for its device.
@@ -84,6 +86,7 @@ impl Approach {
             is_to_safe: spec.tag().is_safe(&plan.target),
             tracking: None,
             is_continued: job.is_dispatched(),
+            earlier_reading: None,
             last_step: None,
             is_late: false,
             is_unconfirmed: false,
@@ -208,7 +211,9 @@ impl Approach {
         let follows_interruption = facts.interruptions != self.interruptions;
         self.interruptions = facts.interruptions;
         self.distance = Some((self.target - location.value).abs());
-        self.continue_earlier_ramp(&location, facts);
+        if let Err(problem) = self.continue_earlier_ramp(&location, facts) {
+            return self.deviate(problem, false, facts);
+        }
 
         // A user may change the device during a pause, but may not know of its restart.
         let is_users_choice =
@@ -304,10 +309,24 @@ impl Approach {
 
     /// Expects the position at the last step of an earlier owner. A quench during the takeover
     /// then pauses the ramp, as it does at any other time.
-    fn continue_earlier_ramp(&mut self, location: &Location, facts: &Facts) {
+    ///
+    /// # Errors
+    /// Returns the problem if the stored target cannot be that owner's last step.
+    fn continue_earlier_ramp(&mut self, location: &Location, facts: &Facts) -> Result<(), String> {
         let is_continued = std::mem::take(&mut self.is_continued);
         if !is_continued || self.is_to_safe || facts.control != RampControl::Run {
-            return;
+            return Ok(());
+        }
+
+        if !facts.resumes_unattended
+            && let Some((stored, earlier)) = location.stored.zip(self.earlier_reading)
+            && !self.can_have_reached(stored, earlier, facts.time)
+        {
+            let tag = self.spec.path();
+            let reached = earlier.value as f32;
+            return Err(format!(
+                "{tag} was {stored} after a takeover, but its ramp had reached {reached}"
+            ));
         }
 
         if let (Some(stored), Some(_)) = (location.stored, location.measured) {
@@ -315,6 +334,23 @@ impl Approach {
             tracking.inherit_step(stored);
             self.tracking = Some(tracking);
         }
+        Ok(())
+    }
+
+    /// Returns whether the steps after an earlier reading can have led to the stored target.
+    fn can_have_reached(&self, stored: f64, earlier: EarlierReading, now: Timestamp) -> bool {
+        let rate_per_s = self.profile.rate_per_s;
+        let advance = (self.target - earlier.value).abs() - (self.target - stored).abs();
+
+        // Both readings have noise, and a device may round a step.
+        let noise = 2.0 * self.spec.tolerance(&Value::F64(stored));
+        let margin = noise + rate_per_s * START_DELAY_MAX.as_secs_f64();
+
+        // The earlier reading may have been late, and a rare step covers all of its interval.
+        let elapsed = now.saturating_since(earlier.time) + START_DELAY_MAX;
+        let advance_max = rate_per_s * elapsed.as_secs_f64() + self.profile.resolution;
+
+        (-margin..=advance_max + margin).contains(&advance)
     }
 
     /// Returns whether the output is nearer to its safe value than the next step, which would
@@ -418,7 +454,7 @@ impl Approach {
         let mut tracking = Tracking::new(location, &self.spec, rate_per_s, self.is_to_safe);
         // After a failed write, the ramp has still moved the device, and must notice its reset.
         if self.tracking.as_ref().is_some_and(Tracking::has_stepped) {
-            tracking.keep_readings();
+            tracking.keep_readings(self.last_step);
         }
         if needs_write && (location.stored.is_some() || location.is_moving()) {
             tracking.allow_turn(&self.spec, facts.now);

@@ -9,7 +9,7 @@ use crate::Moment;
 use crate::ramp::RampProfile;
 use crate::safe_check::Safety;
 use labkeeper_machine::TagCommand;
-use labkeeper_model::{Epoch, ErrorCode, LogIndex, Value};
+use labkeeper_model::{Epoch, ErrorCode, LogIndex, Timestamp, Value};
 use std::sync::Arc;
 
 /// Why an output must move, from the lowest priority to the highest.
@@ -33,6 +33,14 @@ pub struct CommandStart {
     pub is_inherited: bool,
     /// Whether the segment has stayed at this node since then.
     pub has_kept_owner: bool,
+    pub earlier_reading: Option<EarlierReading>,
+}
+
+/// The previous owner's last reading of a tag during its ramp.
+#[derive(Clone, Copy, Debug)]
+pub struct EarlierReading {
+    pub value: f64,
+    pub time: Timestamp,
 }
 
 /// The circumstances of a demand for the safe state.
@@ -86,6 +94,7 @@ impl Demand {
             epoch: Epoch(0),
             is_inherited: false,
             has_kept_owner: false,
+            earlier_reading: None,
         };
         Self::requested(Cause::Reassertion, spec, Arc::new(record), target, start)
     }

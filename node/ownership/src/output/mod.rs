@@ -39,7 +39,7 @@ mod stopping;
 mod test_rig;
 mod tracking;
 
-pub use demand::{Cause, CommandStart, Demand, Forcing};
+pub use demand::{Cause, CommandStart, Demand, EarlierReading, Forcing};
 pub use exchange::{Facts, Operation, PositionReadings, Report, Request, Response, Suspension};
 pub use overrides::Override;
 pub use spec::OutputSpec;

@@ -86,6 +86,9 @@ pub(super) struct Position {
     closest: Option<(f64, Moment)>,
     /// Whether the device has been further from that step than it may lag.
     has_fallen_behind: bool,
+    /// The previous reading, and whether it was nearer to the last step than the one before it.
+    latest: f64,
+    has_advanced: bool,
     /// The reading after its last change by more than the tolerance, and the step at that time.
     moved_to: f64,
     step_at_move: f64,
@@ -106,6 +109,8 @@ impl Position {
             farthest: 0.0,
             closest: None,
             has_fallen_behind: false,
+            latest: reading,
+            has_advanced: false,
             moved_to: reading,
             step_at_move: reading,
             turns_until: None,
@@ -117,12 +122,16 @@ impl Position {
         self.step.unwrap_or(self.reading)
     }
 
-    pub(super) fn handle_step(&mut self, step: f64) {
+    /// Notes a step that the device may still show.
+    pub(super) fn add_earlier_step(&mut self, step: f64) {
         if self.earlier_steps.len() == EARLIER_STEPS_MAX {
             self.earlier_steps.pop_front();
         }
-        self.earlier_steps.push_back(self.value());
+        self.earlier_steps.push_back(step);
+    }
 
+    pub(super) fn handle_step(&mut self, step: f64) {
+        self.add_earlier_step(self.value());
         self.step = Some(step);
         self.distance = None;
         self.farthest = 0.0;
@@ -185,15 +194,24 @@ impl Position {
         let is_responding = spec.own_reading().is_some()
             || unanswered <= tolerance + allowance(TagSpec::VERIFY_TIMEOUT_DEFAULT);
 
-        // A device makes up for its lag at its own speed, so it may lag only as far as the site has
-        // declared. After a stall, further steps would keep it at that speed.
-        let is_true_position = is_measured && response_time <= POSITION_LAG_MAX;
-        let is_catching_up = is_true_position && self.has_fallen_behind;
-        let lag_max = match declared_lag(spec) {
-            Some(lag) if is_measured && is_responding && !is_catching_up => allowance(lag),
-            _ => margin,
-        };
         let distance = (reading - step).abs();
+        let has_advanced = distance < (self.latest - step).abs();
+        let keeps_moving = has_advanced && self.has_advanced;
+        self.has_advanced = has_advanced;
+        self.latest = reading;
+
+        // A device makes up for its lag at its own speed, so it may lag only as far as the site has
+        // declared. After a stall, further steps would keep it at that speed. A smoothed reading
+        // never stands still, and must not slow the way to safety.
+        let is_true_position = is_measured && response_time <= POSITION_LAG_MAX;
+        let is_lag_declared = !is_true_position || !has_move_timeout(spec);
+        let may_lag = is_lag_declared || (self.is_to_safe && keeps_moving);
+        let is_catching_up = is_true_position && self.has_fallen_behind;
+        let lag_max = if is_measured && may_lag && is_responding && !is_catching_up {
+            allowance(response_time)
+        } else {
+            margin
+        };
         self.has_fallen_behind |= distance > lag_max;
 
         // A position that falls back slowly must not take the allowed way with it. A temperature,
@@ -287,15 +305,9 @@ fn measured_response_time(spec: &OutputSpec) -> Duration {
     verify_timeout(spec)
 }
 
-/// Returns how long a separate position may lag behind the steps. Returns `None` if the tag's
-/// timeout is that of a whole move, which says nothing about a lag.
-fn declared_lag(spec: &OutputSpec) -> Option<Duration> {
-    let tag = spec.tag();
-    let is_long = tag.position.is_some() && verify_timeout(spec) > POSITION_LAG_MAX;
-    if tag.done.is_some() || is_long {
-        return None;
-    }
-    Some(measured_response_time(spec))
+/// Returns whether the tag's timeout is that of a whole move, which says nothing about a lag.
+fn has_move_timeout(spec: &OutputSpec) -> bool {
+    spec.tag().done.is_some() || verify_timeout(spec) > POSITION_LAG_MAX
 }
 
 /// Returns the tag's verify timeout, but at least the default.

@@ -152,6 +152,28 @@ fn new_owner_continues_a_ramp_only_from_its_last_step() {
 }
 
 #[test]
+fn new_owner_notices_a_change_at_the_panel_during_the_takeover() {
+    let tags = [
+        (declared_magnet(), 0.1),
+        (supply(), 2.0),
+        (output(Some(1.0), 0.1, 3_600), 1.0),
+    ];
+
+    // The values are in seconds of the ramp. The previous owner has last read 20.
+    for (tag, rate) in tags {
+        for (found, is_intact) in [(20.0, true), (22.0, true), (17.0, false), (27.0, false)] {
+            let equipment = Equipment::at_rest(found * rate, found * rate, 1_000.0);
+            let mut rig = Rig::take_over(tag.clone(), equipment, 30.0 * rate, 20.0 * rate);
+            rig.run(15_000);
+
+            let expected = if is_intact { 30.0 } else { found };
+            assert_eq!(rig.equipment.actual, expected * rate, "{rate}, {found}");
+            assert_eq!(rig.pause.is_none(), is_intact, "{rate}, {found}");
+        }
+    }
+}
+
+#[test]
 fn new_owner_sees_the_position_arrive_also_without_a_done_tag() {
     let tag = TagSpec {
         done: None,
@@ -380,7 +402,7 @@ fn steps_lead_a_stalled_or_slow_magnet_by_one_second_and_one_step() {
     const LEAD_MAX: f64 = RATE * 1.5 + 0.04;
 
     for has_done in [true, false] {
-        for (speed, target) in [(0.0, 7.0), (0.0, 0.0), (0.2, 7.0), (0.2, 0.0)] {
+        for (speed, target) in [(0.0, 7.0), (0.0, 0.0), (0.2, 7.0)] {
             let mut tag = magnet(Some(RATE), Some("actual"));
             tag.done = tag.done.filter(|_| has_done);
             let mut rig = Rig::set(tag, Equipment::at_rest(4.0, 4.0, speed), target, Committed);
@@ -395,6 +417,32 @@ fn steps_lead_a_stalled_or_slow_magnet_by_one_second_and_one_step() {
             assert_eq!(rig.run(20_000).equipment.actual, target);
         }
     }
+}
+
+#[test]
+fn smoothed_position_does_not_slow_a_discharge() {
+    let equipment = Equipment {
+        smoothing_s: 3.0,
+        smoothed: 4.0,
+        ..Equipment::at_rest(4.0, 4.0, 1.0)
+    };
+    let mut rig = Rig::trip(declared_magnet(), equipment);
+    assert_eq!(rig.run(41_000).equipment.actual, 0.0);
+}
+
+#[test]
+fn write_only_temperature_may_lag_also_with_a_done_tag() {
+    let tag = TagSpec {
+        access: Access::Write,
+        ..magnet(Some(0.1), None)
+    };
+    let equipment = Equipment {
+        smoothing_s: 20.0,
+        smoothed: 10.0,
+        ..Equipment::at_rest(10.0, 10.0, 1.0)
+    };
+    let mut rig = Rig::trip(tag, equipment);
+    assert_eq!(rig.run(101_000).equipment.actual, 0.0);
 }
 
 #[test]

@@ -77,6 +77,7 @@ impl Owner {
             epoch: Epoch(2),
             is_inherited: true,
             has_kept_owner: false,
+            earlier_reading: None,
         };
         let mut controller = Controller::default();
         let id = controller.add(Demand::command(spec, record.into(), start).expect("a value"));

@@ -80,6 +80,7 @@ impl Requested {
             let position = spec.position_source();
             let is_undeclared = matches!(position, Some(PositionSource::Undeclared { .. }));
             approach.owes_target = is_undeclared && approach.is_to_safe();
+            approach.earlier_reading = start.earlier_reading;
         }
 
         let verify = spec.verification(&target);

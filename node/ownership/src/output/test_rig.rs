@@ -1,8 +1,8 @@
 //! Runs one demand in virtual time on equipment with a physical state.
 
 use super::{
-    Cause, CommandStart, Controller, Demand, DemandId, Facts, Forcing, Operation, OutputSpec,
-    PositionReadings, Response,
+    Cause, CommandStart, Controller, Demand, DemandId, EarlierReading, Facts, Forcing, Operation,
+    OutputSpec, PositionReadings, Response,
 };
 use crate::Moment;
 use crate::arrival::Motion;
@@ -71,6 +71,9 @@ pub(super) struct Equipment {
     /// The amplitude of the readback's noise.
     pub(super) noise: f64,
     pub(super) offset: f64,
+    /// The time constant of the readback, if it is not zero, and its present value.
+    pub(super) smoothing_s: f64,
+    pub(super) smoothed: f64,
     /// The value that a frozen sensor keeps.
     pub(super) frozen_at: Option<f64>,
     pub(super) is_sensor_dead: bool,
@@ -90,6 +93,9 @@ impl Equipment {
     }
 
     fn advance(&mut self, seconds: f64) {
+        let share = (seconds / self.smoothing_s).min(1.0);
+        self.smoothed += share * (self.actual - self.smoothed);
+
         let Some(goal) = self.goal else {
             return;
         };
@@ -152,6 +158,25 @@ impl Rig {
 
     /// Starts a command. One that is `Dispatched` was started by an earlier owner.
     pub(super) fn set(tag: TagSpec, equipment: Equipment, to: f64, state: CommandState) -> Self {
+        Self::command(tag, equipment, to, state, None)
+    }
+
+    /// Continues the ramp of an owner that has read `earlier` two seconds before.
+    pub(super) fn take_over(tag: TagSpec, equipment: Equipment, to: f64, earlier: f64) -> Self {
+        let reading = EarlierReading {
+            value: earlier,
+            time: Timestamp::from_millis(-2_000),
+        };
+        Self::command(tag, equipment, to, CommandState::Dispatched, Some(reading))
+    }
+
+    fn command(
+        tag: TagSpec,
+        equipment: Equipment,
+        to: f64,
+        state: CommandState,
+        earlier_reading: Option<EarlierReading>,
+    ) -> Self {
         let spec = spec_of(tag, vec![]);
         let record = TagCommand {
             steps: vec![(state, Timestamp(0))],
@@ -161,6 +186,7 @@ impl Rig {
             epoch: Epoch(1),
             is_inherited: state != CommandState::Committed,
             has_kept_owner: false,
+            earlier_reading,
         };
         let demand = Demand::command(spec.clone(), Arc::new(record), start);
         Self::new(spec, demand.expect("a value"), equipment)
@@ -176,6 +202,7 @@ impl Rig {
             epoch: Epoch(1),
             is_inherited: false,
             has_kept_owner: false,
+            earlier_reading: None,
         };
 
         let demand = Demand::command(self.spec.clone(), Arc::new(record), start);
@@ -270,7 +297,11 @@ impl Rig {
 
     fn actual(&self) -> Sample {
         let noise = self.equipment.noise * Duration::from_secs(self.now_ms).as_secs_f64().sin();
-        let sensed = self.equipment.frozen_at.unwrap_or(self.equipment.actual);
+        let sensed = match self.equipment.frozen_at {
+            Some(frozen) => frozen,
+            None if self.equipment.smoothing_s > 0.0 => self.equipment.smoothed,
+            None => self.equipment.actual,
+        };
         let value = sensed + self.equipment.offset + noise;
         self.sample((!self.equipment.is_sensor_dead).then_some(value))
     }

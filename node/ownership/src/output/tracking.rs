@@ -81,10 +81,14 @@ impl Tracking {
         }
     }
 
-    /// Counts the present readings as a step, so that a reset of the device is noticed.
-    pub(super) fn keep_readings(&mut self) {
+    /// Counts the present readings as a step, so that a reset of the device is noticed. The
+    /// device may not have shown `last_step` yet.
+    pub(super) fn keep_readings(&mut self, last_step: Option<f64>) {
         for position in self.stored.iter_mut().chain(&mut self.measured) {
             position.handle_step(position.value());
+            if let Some(step) = last_step {
+                position.add_earlier_step(step);
+            }
         }
         self.has_stepped = true;
     }

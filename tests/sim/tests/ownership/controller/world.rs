@@ -206,6 +206,7 @@ impl World {
                     epoch: Epoch(1),
                     is_inherited: false,
                     has_kept_owner: false,
+                    earlier_reading: None,
                 };
                 Demand::command(spec, Arc::new(record), start).expect("a value")
             }
