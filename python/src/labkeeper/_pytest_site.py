@@ -29,7 +29,8 @@ def labkeeper_site(
     """
     from .testing import Site
 
-    here, root = request.path.parent, request.config.rootpath
+    here = request.path.parent
+    root = request.config.rootpath
     marker = request.node.get_closest_marker("labkeeper_site") or pytest.mark.labkeeper_site
     options = dict(zip(["file"], marker.args, strict=bool(marker.args))) | dict(marker.kwargs)
     if "file" not in options:

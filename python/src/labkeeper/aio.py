@@ -57,7 +57,8 @@ T = TypeVar("T")
 
 class _Connection(asyncio.Protocol):
     def __init__(self, endpoint: str, token: str) -> None:
-        self.endpoint, self.codec = endpoint, GrpcWebCodec(endpoint, token)
+        self.endpoint = endpoint
+        self.codec = GrpcWebCodec(endpoint, token)
         self._loop = asyncio.get_running_loop()
         self._buffer = bytearray()
         self._readable = asyncio.Event()
@@ -114,7 +115,8 @@ class _Connection(asyncio.Protocol):
                 timer.cancel()
         if not self._buffer and not self._is_lost:
             raise TransportError(TimeoutError())
-        data, self._buffer = bytes(self._buffer), bytearray()
+        data = bytes(self._buffer)
+        self._buffer = bytearray()
         if len(data) > BACKLOG_BYTES_MAX and not self._is_lost:
             self._transport.resume_reading()
         self.codec.receive(data)
@@ -240,7 +242,8 @@ class Lab(Shell[_Connection]):
         def cancel_restore(self) -> Callable[..., Any]: ...
 
     else:
-        run, cancel_restore = call, stop_restore
+        run = call
+        cancel_restore = stop_restore
 
     _wait_on = _call(_commands.wait_on)
     _steer = _call(_commands.steer)
@@ -343,7 +346,8 @@ class Lab(Shell[_Connection]):
                 result = failure = None
                 try:
                     if isinstance(step, OpenStream):
-                        previous, stream = stream, None
+                        previous = stream
+                        stream = None
                         self._release(previous)
                         stream = await self._send(step)
                     elif isinstance(step, Call):
@@ -376,7 +380,8 @@ class Lab(Shell[_Connection]):
         return connection
 
     async def _connect(self, step: Call) -> _Connection:
-        connection, tls = _Connection(step.endpoint, self._settings.token), self._settings.tls
+        connection = _Connection(step.endpoint, self._settings.token)
+        tls = self._settings.tls
         try:
             async with asyncio.timeout(step.timeout):
                 name = NODE_NAME if tls else None
@@ -428,7 +433,8 @@ class Subscription(SubscriptionState):
         updates: AsyncGenerator[Update, None],
     ) -> None:
         super().__init__(tags, lab._subscriptions)
-        self._callback, self._is_calling_back = callback, False
+        self._callback = callback
+        self._is_calling_back = False
         self._task = asyncio.create_task(
             self._run(first, updates), name=f"subscription to {tags[0]}"
         )

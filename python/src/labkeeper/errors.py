@@ -22,7 +22,9 @@ class LabError(Exception):
 
     def __init__(self, message: str, code: str = "", remedy: str = "") -> None:
         super().__init__(message, code, remedy)
-        self.message, self.code, self.remedy = message, code, remedy
+        self.message = message
+        self.code = code
+        self.remedy = remedy
         self.command: Outcome | None = None
 
     def __str__(self) -> str:

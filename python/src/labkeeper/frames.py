@@ -117,7 +117,8 @@ def to_wide(history: History, every_ms: int) -> Any:
 
 def _without_means(tag_histories: list[Message]) -> list[Message]:
     """Removes the value of each hourly rollup whose samples differed. Its mean was never read."""
-    result, hours = [], 0
+    result = []
+    hours = 0
     for tag_history in tag_histories:
         is_mean = np.frombuffer(tag_history.min, "<f8") < np.frombuffer(tag_history.max, "<f8")
         if not is_mean.any():
@@ -202,11 +203,10 @@ def _readings_columns(readings: Readings) -> dict[str, Array | Categorical]:
             packed.quality,
         )
     cells = np.fromiter(readings._cells.values(), _CELL, len(readings))
-    tags, units = (
-        np.array(list(readings), object),
-        np.array([readings._metadata[tag]["unit"] for tag in readings], object),
-    )
-    qualities, texts = cells["quality"].tobytes(), cells["text"].copy()
+    tags = np.array(list(readings), object)
+    units = np.array([readings._metadata[tag]["unit"] for tag in readings], object)
+    qualities = cells["quality"].tobytes()
+    texts = cells["text"].copy()
     result = _sample_columns(tags, cells["time"], cells["value"], units, qualities)
     if texts.tolist().count(None) < len(texts):
         texts[_lookup(qualities, _IS_BAD, bool)] = None

@@ -659,7 +659,8 @@ class _Runnable(Computed):
         if not is_resumed:
             self.__used_devices.clear()
         self._lab._session.open_runs = int(run.has_axes)
-        self._checkpoint_error, self._active_run = "", run
+        self._checkpoint_error = ""
+        self._active_run = run
         return run.execute()
 
     def _find_open_journal(self) -> tuple[str, bool] | None:

@@ -58,7 +58,8 @@ class ArrayRecorder:
     def __init__(self, directory: str | os.PathLike[str], *, rows_per_file: int = 1) -> None:
         if rows_per_file < 1:
             raise ValueError(f"rows_per_file={rows_per_file!r}: expected at least 1")
-        self.directory, self._rows_per_file = Path(directory), rows_per_file
+        self.directory = Path(directory)
+        self._rows_per_file = rows_per_file
         if self.directory.is_absolute() or not recording_run():
             self.directory.mkdir(parents=True, exist_ok=True)
         self._waiting: dict[str, list[_Row]] = {}
@@ -89,10 +90,8 @@ class ArrayRecorder:
             raise ValueError(
                 f"the recorder writes the column {reserved[0]} itself; choose another name"
             )
-        values, tag = (
-            {name: _column_value(name, value) for name, value in columns.items()},
-            reading.tag,
-        )
+        values = {name: _column_value(name, value) for name, value in columns.items()}
+        tag = reading.tag
         if not self.directory.is_absolute() and (run := recording_run()):
             if self._last_added.get(tag) != (reading.time, values):
                 run.record_row({tag: reading, **columns})
@@ -129,7 +128,8 @@ class ArrayRecorder:
 
     def _write(self, tag: str) -> None:
         """Writes the waiting rows of a tag. If that fails, they keep waiting."""
-        rows, folder = self._waiting[tag], self.directory / tag
+        rows = self._waiting[tag]
+        folder = self.directory / tag
         folder.mkdir(parents=True, exist_ok=True)
         # The random part keeps two recorders from replacing each other's files.
         name = f"{rows[0].reading.time:%Y%m%dT%H%M%S.%fZ}-{os.urandom(4).hex()}"

@@ -27,7 +27,9 @@ RawSample = tuple[int, float, int, int, str | None]
 KINDS = {None: 0, "boolean": 1, "integer": 2, "unsigned": 3, "number": 4, "text": 5}
 # Qualities that only the client uses. They are numbered down from 255, so they do not collide with
 # a node's.
-GAP, DISCONNECTED, WRITE_ONLY = 255, 254, 253
+GAP = 255
+DISCONNECTED = 254
+WRITE_ONLY = 253
 _OWN_QUALITIES = {GAP: "bad:gap", DISCONNECTED: "bad:disconnected", WRITE_ONLY: "bad:write_only"}
 
 
@@ -103,7 +105,8 @@ class Readings(_Table, Mapping[str, Reading]):
     _axes: Mapping[str, Reading] = {}
 
     def __init__(self, cells: dict[str, RawSample], about: Mapping[str, dict[str, Any]]) -> None:
-        self._cells, self._metadata = cells, about
+        self._cells = cells
+        self._metadata = about
         # The same samples in their wire format, if they arrived in one message. This is the fast
         # path to a data frame.
         self._packed: tuple[_wire.Message, ColumnIndex] | None = None
@@ -173,7 +176,9 @@ class Update(Readings):
         connected: bool,
     ) -> None:
         super().__init__(cells, about)
-        self.skipped, self.removed, self.connected = skipped, removed, connected
+        self.skipped = skipped
+        self.removed = removed
+        self.connected = connected
 
 
 @dataclass(frozen=True)
@@ -202,7 +207,8 @@ class History(_Table):
         span_ms: tuple[int, int] | None = None,
         has_points: bool = False,
     ) -> None:
-        self._tag_histories, self._span_ms = stretches, span_ms
+        self._tag_histories = stretches
+        self._span_ms = span_ms
         self._has_points = has_points
         self.tags: tuple[str, ...] = tuple(
             dict.fromkeys(tag_history.tag for tag_history in self._tag_histories)
@@ -247,10 +253,8 @@ class History(_Table):
         rows: Counter[str] = Counter()
         for tag_history in self._tag_histories:
             rows[tag_history.tag] += len(tag_history.quality)
-        units, gaps = (
-            {one.tag: one.unit for one in self._tag_histories},
-            Counter(gap.tag for gap in self.gaps),
-        )
+        units = {one.tag: one.unit for one in self._tag_histories}
+        gaps = Counter(gap.tag for gap in self.gaps)
         period = " to ".join(f"{from_ms(time):%Y-%m-%d %H:%M:%S}" for time in self._span_ms or ())
         cells = ((tag, units[tag], rows[tag], gaps[tag]) for tag in self.tags)
         return _html.table(

@@ -38,7 +38,8 @@ def sign_in(node: Contact, endpoints: list[str]) -> Message:
         raise
     echo(f"open {login.url} in a browser, log in, and type the code {login.code}", file=sys.stderr)
     echo(f"waiting for up to {WAIT_S / 60:g} minutes", file=sys.stderr, flush=True)
-    until, is_interrupted = time.monotonic() + WAIT_S, False
+    until = time.monotonic() + WAIT_S
+    is_interrupted = False
     while time.monotonic() < until:
         time.sleep(POLL_S)
         try:
@@ -53,10 +54,8 @@ def sign_in(node: Contact, endpoints: list[str]) -> Message:
                     file=sys.stderr,
                     flush=True,
                 )
-            node, is_interrupted = (
-                node._replace(endpoint=endpoints[endpoints.index(node.endpoint) - 1]),
-                True,
-            )
+            node = node._replace(endpoint=endpoints[endpoints.index(node.endpoint) - 1])
+            is_interrupted = True
             continue
         if session.token:
             return session

@@ -49,9 +49,11 @@ def fingerprint(pem: str) -> bytes:
 def find_node(endpoints: list[str]) -> Contact:
     """Returns the first node that presents a CA. Nothing about it is verified yet."""
     unverified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
+    unverified.check_hostname = False
+    unverified.verify_mode = ssl.CERT_NONE
     unverified.set_alpn_protocols(["http/1.1"])
-    failures, lacks_tls = [], False
+    failures = []
+    lacks_tls = False
     for endpoint in endpoints:
         try:
             ca = _call(endpoint, unverified, "AccessService/WhoAmI", {}, "").ca_pem

@@ -39,13 +39,15 @@ def log_in(
         you = node.call("AccessService/WhoAmI", {}, token)
     elif with_browser:
         session = sign_in(node, list(dict.fromkeys(endpoints)))
-        token, you = session.token, session.you
+        token = session.token
+        you = session.you
     else:
         name = name or known.get("user") or getpass.getuser()
         session = node.call(
             "AccessService/Login", {"name": name, "password": _read_secret(f"password of {name}")}
         )
-        token, you = session.token, session.you
+        token = session.token
+        you = session.you
     sites = stored_sites()
     earlier = [
         endpoint
@@ -82,7 +84,8 @@ def log_out(endpoints: list[str]) -> str:
     """Revokes the stored token, and removes it from the file. It is kept for another attempt if no
     node responds.
     """
-    node, sites = find_node(endpoints), stored_sites()
+    node = find_node(endpoints)
+    sites = stored_sites()
     site = _site_with_ca(sites, node)
     if not site and any(
         other.get("token") and node.endpoint in other["endpoints"] for other in sites
@@ -118,33 +121,26 @@ def _confirm_ca(node: Contact, expected: str | None) -> dict[str, Any]:
     """Checks the CA as ssh checks a key, and returns its stored entry. It prompts for a new CA, but
     never for a changed one.
     """
-    sites, shown, ca_file = (
-        stored_sites(),
-        node.fingerprint.hex(":").upper(),
-        os.environ.get("LABKEEPER_CA_FILE"),
-    )
+    sites = stored_sites()
+    shown = node.fingerprint.hex(":").upper()
+    ca_file = os.environ.get("LABKEEPER_CA_FILE")
     known = _site_with_ca(sites, node)
     if expected is not None:
-        is_trusted, problem = (
-            expected.replace(":", "").replace(" ", "").lower() == node.fingerprint.hex(),
-            "is not the expected one",
-        )
+        is_trusted = expected.replace(":", "").replace(" ", "").lower() == node.fingerprint.hex()
+        problem = "is not the expected one"
     elif ca_file:
-        is_trusted, problem = (
-            fingerprint(Path(ca_file).read_text("utf-8-sig")) == node.fingerprint,
-            "is not that of LABKEEPER_CA_FILE",
-        )
+        is_trusted = fingerprint(Path(ca_file).read_text("utf-8-sig")) == node.fingerprint
+        problem = "is not that of LABKEEPER_CA_FILE"
     elif known or any(node.endpoint in site["endpoints"] for site in sites):
-        is_trusted, problem = bool(known), "has changed since your last login"
+        is_trusted = bool(known)
+        problem = "has changed since your last login"
     else:
         question = (
             f"{node.endpoint} is not known yet. Its CA has the fingerprint\n  {shown}\n"
             "Is this your site's CA? [y/N] "
         )
-        is_trusted, problem = (
-            sys.stdin.isatty() and input(question).strip().lower() in ("y", "yes"),
-            "is not known yet",
-        )
+        is_trusted = sys.stdin.isatty() and input(question).strip().lower() in ("y", "yes")
+        problem = "is not known yet"
     if not is_trusted:
         remedy = (
             "Nothing was sent. Compare it with `labkeeper whoami` on a node, and pass it with "

@@ -88,7 +88,10 @@ class Arithmetic:
     `BadQuality`.
     """
 
-    __lt__, __le__, __gt__, __ge__ = _order("lt"), _order("le"), _order("gt"), _order("ge")
+    __lt__ = _order("lt")
+    __le__ = _order("le")
+    __gt__ = _order("gt")
+    __ge__ = _order("ge")
     __add__, __radd__ = _binary("add")
     __sub__, __rsub__ = _binary("sub")
     __mul__, __rmul__ = _binary("mul")

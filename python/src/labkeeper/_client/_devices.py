@@ -34,7 +34,8 @@ class TagName(str):
     @classmethod
     def _of(cls, lab: Any, reading: Message) -> Self:
         tag = cls(reading.tag)
-        tag._lab, tag._parameters = lab, tuple(reading.parameters)
+        tag._lab = lab
+        tag._parameters = tuple(reading.parameters)
         return tag
 
     @property

@@ -171,11 +171,9 @@ def with_signature_of(
 
     `self` replaces the first `bound_parameters` parameters of the plan.
     """
-    method.__name__, method.__qualname__, method.__doc__ = (
-        plan.__name__,
-        f"{owner}.{plan.__name__}",
-        plan.__doc__,
-    )
+    method.__name__ = plan.__name__
+    method.__qualname__ = f"{owner}.{plan.__name__}"
+    method.__doc__ = plan.__doc__
     signature = inspect.signature(plan)
     parameters = list(signature.parameters.values())
     # The annotation is a string such as "Plan[Outcome]". A plan that emits items returns None,

@@ -64,7 +64,8 @@ class SubscriptionState:
         for reading in (*update.values(), *removed):
             if self._is_cancelled:
                 return
-            before, self._latest[reading.tag] = self._latest.get(reading.tag), reading
+            before = self._latest.get(reading.tag)
+            self._latest[reading.tag] = reading
             # Comparing the texts makes NaN equal to NaN.
             if before is None or (repr(before.value), before.quality) != (
                 repr(reading.value),

@@ -58,7 +58,8 @@ _READ_BYTES = 64 << 10
 
 class _Connection:
     def __init__(self, settings: Settings, endpoint: str, timeout: float) -> None:
-        self.endpoint, self.codec = endpoint, GrpcWebCodec(endpoint, settings.token)
+        self.endpoint = endpoint
+        self.codec = GrpcWebCodec(endpoint, settings.token)
         self._would_block: type[OSError] = BlockingIOError
         try:
             self._socket = socket.create_connection(address(endpoint), timeout)
@@ -225,7 +226,8 @@ class Lab(Shell[_Connection]):
         def cancel_restore(self) -> Callable[..., Any]: ...
 
     else:
-        run, cancel_restore = call, stop_restore
+        run = call
+        cancel_restore = stop_restore
 
     _wait_on = _call(_commands.wait_on)
     _steer = _call(_commands.steer)
@@ -346,7 +348,8 @@ class Lab(Shell[_Connection]):
                 result = failure = None
                 try:
                     if isinstance(step, OpenStream):
-                        previous, stream = stream, None
+                        previous = stream
+                        stream = None
                         self._release(previous)
                         stream = self._connection(step)
                         stream.send(step)
@@ -425,7 +428,8 @@ class Subscription(SubscriptionState):
         updates: Generator[Update, None, None],
     ) -> None:
         super().__init__(tags, lab._subscriptions)
-        self._callback, self._ended = callback, threading.Event()
+        self._callback = callback
+        self._ended = threading.Event()
         threading.Thread(
             target=self._run, args=(first, updates), name=f"subscription to {tags[0]}", daemon=True
         ).start()
@@ -479,7 +483,9 @@ def names_for_completion(client: Shell[Any]) -> list[str]:
     connection for either client.
     """
     blocking = Lab.__new__(Lab)
-    blocking._settings, blocking._idle, blocking._subscriptions = client._settings, {}, set()
+    blocking._settings = client._settings
+    blocking._idle = {}
+    blocking._subscriptions = set()
     blocking._session = client._session
     with blocking, suppress(LabError):
         return blocking._execute(_devices.names(client._session))

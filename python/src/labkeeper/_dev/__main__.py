@@ -190,12 +190,11 @@ def _isolate_from_other_sites() -> None:
 
 
 def run(groups: list[argparse.Namespace]) -> bool:
-    folder, program = Folder(Path.cwd()), groups[0].program or "labkeeper"
+    folder = Folder(Path.cwd())
+    program = groups[0].program or "labkeeper"
     listed = folder.devices()
-    named, removed = (
-        named_devices(groups, listed),
-        [name for group in groups for name in group.remove],
-    )
+    named = named_devices(groups, listed)
+    removed = [name for group in groups for name in group.remove]
     if not named and not folder.device_list.exists():
         raise ConfigError(
             "this directory has no devices yet; start with `labkeeper dev FILE --link ADDRESS`"

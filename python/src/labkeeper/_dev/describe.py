@@ -66,7 +66,9 @@ def explain(error: BaseException, folder: Path) -> str:
 
 
 if __name__ == "__main__":
-    copy, result, request = Path(sys.argv[1]), Path(sys.argv[2]), json.loads(sys.argv[3])
+    copy = Path(sys.argv[1])
+    result = Path(sys.argv[2])
+    request = json.loads(sys.argv[3])
     try:
         result.write_text(json.dumps(describe(Code(copy), **request)), "utf-8")
     except BaseException as failure:

@@ -78,11 +78,9 @@ class Folder:
     def __init__(self, root: Path) -> None:
         self.root = root
         self.path = root / STATE_DIR
-        self.drivers, self.python, self.device_list = (
-            self.path / "drivers",
-            self.path / "python",
-            self.path / "devices.json",
-        )
+        self.drivers = self.path / "drivers"
+        self.python = self.path / "python"
+        self.device_list = self.path / "devices.json"
         self._held: list[IO[str]] = []
 
     def devices(self) -> dict[str, Device]:

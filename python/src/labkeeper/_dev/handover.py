@@ -39,7 +39,8 @@ def _folders(source: Path) -> list[Folder]:
 
 def _has_source(folder: Folder, device: Device, source: Path) -> bool:
     """A project can be named by its directory or by its main module."""
-    first, second = (folder.root / device.path).resolve(), source.resolve()
+    first = (folder.root / device.path).resolve()
+    second = source.resolve()
     is_project = (first / "pyproject.toml").exists() or (second / "pyproject.toml").exists()
     return first == second or (is_project and (first.parent == second or second.parent == first))
 
@@ -108,7 +109,8 @@ def carry(candidates: list[Origin], target: protections.Placed) -> protections.R
 
 
 def _carry_from(origin: Origin, target: protections.Placed) -> protections.Report:
-    folder, configured = origin.folder, origin.configured
+    folder = origin.folder
+    configured = origin.configured
     remedy = f"start and stop `labkeeper dev` in {folder.root}"
     if not configured:
         # Version 0.4 kept the configuration only in the node's log.

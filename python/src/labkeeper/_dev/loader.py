@@ -81,7 +81,9 @@ class Loader:
     """Its caller holds the folder's edit lock."""
 
     def __init__(self, folder: Folder, cli: _deploy.Cli) -> None:
-        self._folder, self._cli, self._site_file = folder, cli, folder.path / "applied.toml"
+        self._folder = folder
+        self._cli = cli
+        self._site_file = folder.path / "applied.toml"
         self.has_enabled_a_driver = False
 
     def _fetch(self) -> tuple[str, str, dict[str, Any]]:
@@ -195,7 +197,8 @@ class Loader:
         self._apply(version, text, f"load {device.path}")
         self._enable_copy(copy)
         self._folder.save_load(name, Load(saved, copy.name))
-        path, is_changed = f"{keys['segment']}/{name}", active.get("digest") != copy.name
+        path = f"{keys['segment']}/{name}"
+        is_changed = active.get("digest") != copy.name
         return Loaded(
             path, described["class"], device.link or "", described["tags"], notes, is_changed
         )

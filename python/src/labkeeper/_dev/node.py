@@ -92,7 +92,9 @@ class Node:
     def __init__(
         self, program: str, folder: Folder, port: int, on_log: Callable[[str], None]
     ) -> None:
-        self.cli, self._port, self._log_file = cli_at(program, port), port, folder.path / "node.log"
+        self.cli = cli_at(program, port)
+        self._port = port
+        self._log_file = folder.path / "node.log"
         self._marker = _mark_as_dev(port)
         config = folder.path / "node.toml"
         config.write_text(_NODE_TOML.format(name=DEV_NODE, grpc=port, http=port + HTTP_OFFSET))

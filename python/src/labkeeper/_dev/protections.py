@@ -140,7 +140,8 @@ def _narrower(in_dev: Keys, in_site: Keys) -> Keys:
 
 class _Carrier:
     def __init__(self, dev: Placed, target: Placed) -> None:
-        self._dev, self._target = dev, target
+        self._dev = dev
+        self._target = target
         self.report = Report()
 
     def carry_device_keys(self, timeout_option: str | None) -> None:
@@ -210,7 +211,8 @@ class _Carrier:
     def _carry_key(
         self, prefix: str, in_site: Keys, key: str, value: Any, old_class: Keys, new_class: Keys
     ) -> None:
-        subject, before = prefix + key, in_site.get(key)
+        subject = prefix + key
+        before = in_site.get(key)
         try:
             if key == "limits" and before:
                 merged = _narrower(value, before)
@@ -232,7 +234,8 @@ class _Carrier:
     def _carry_alarm(
         self, tag: str, in_site: Keys, alarm: Keys, old_class: Keys, new_class: Keys
     ) -> None:
-        name, alarms = alarm["name"], _alarms_by_name(in_site)
+        name = alarm["name"]
+        alarms = _alarms_by_name(in_site)
         subject = f"the alarm {tag}/{name}"
         needs: dict[tuple[str, str], Keys] = {}
         try:
@@ -317,7 +320,8 @@ class _Carrier:
                 self._lose(f"the notification route {name}", reason)
 
     def _carry_route(self, name: str, in_dev: Keys) -> None:
-        site, segment = self._target.site, self._target.keys["segment"]
+        site = self._target.site
+        segment = self._target.keys["segment"]
         before = site.get("notify", {}).get(name)
         ignored: Keys = {"segments": []}
 
@@ -441,7 +445,8 @@ def without_device(site: Keys, name: str) -> tuple[Keys, list[str]]:
             del site["groups"][group]
 
     # The site refuses the result if another device still needs one of these conditions.
-    conditions, gone = site.get("conditions", {}), set[str]()
+    conditions = site.get("conditions", {})
+    gone = set[str]()
     while broken := [key for key in conditions if _uses(conditions[key]["expr"], name, gone)]:
         for key in broken:
             del conditions[key]

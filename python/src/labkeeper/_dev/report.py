@@ -42,7 +42,8 @@ class Log:
             entry = dict(json.loads(line))
         except (ValueError, TypeError):
             return
-        message, task = str(entry.get("message")), str(entry.get("actor"))
+        message = str(entry.get("message"))
+        task = str(entry.get("actor"))
         has_failed = entry.get("returned_error", _legacy_text.is_task_error(message))
 
         if "pid" in entry and "line" in entry:
@@ -75,7 +76,8 @@ class Values:
         self._awaited |= dict.fromkeys(tags, after)
 
     def changes(self, readings: Iterable[Reading]) -> list[str]:
-        lines, tags_by_news = [], dict[str, list[str]]()
+        lines = []
+        tags_by_news = dict[str, list[str]]()
         for reading in readings:
             if reading.access == "write" or reading.quality in _NO_PROBLEM:
                 continue

@@ -54,7 +54,8 @@ def beginning_run(device_path: str, running_copy: str, is_resumed: bool) -> Iter
 
 
 def _verdict(folder: Folder, name: str, running_copy: str) -> Verdict:
-    device, load = folder.devices().get(name), folder.last_load(name)
+    device = folder.devices().get(name)
+    load = folder.last_load(name)
     if not device or not load:  # Nothing would reload it.
         return Verdict()
 

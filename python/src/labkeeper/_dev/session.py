@@ -76,15 +76,14 @@ def change_devices(
 
 class Session:
     def __init__(self, program: str, folder: Folder, port: int) -> None:
-        self._folder, self._port = folder, port
+        self._folder = folder
+        self._port = port
         write_current_python(folder.python, {saved_code.ROOT_VARIABLE: str(folder.root)})
         for marker in folder.drivers.glob("*/enabled"):
             marker.unlink()
         self._node = Node(program, folder, port, report.Log(folder.drivers).show)
-        self._loader, self._lab = (
-            Loader(folder, self._node.cli),
-            Lab(f"127.0.0.1:{port}", timeout=COMMAND_S),
-        )
+        self._loader = Loader(folder, self._node.cli)
+        self._lab = Lab(f"127.0.0.1:{port}", timeout=COMMAND_S)
         self._watches: dict[str, tuple[Device, Watch]] = {}
         self._errors: dict[str, str] = {}
         # The program for whose run each device's new version waits.

@@ -29,9 +29,11 @@ class Watch:
 
     def __init__(self, source: Path) -> None:
         self._source = source
-        self._files, self._libraries = self._list_files(), Stamps()
+        self._files = self._list_files()
+        self._libraries = Stamps()
         folders = {file.parent for file in self._files}
-        self._loaded, self._folders = stamps(self._files), stamps(folders)
+        self._loaded = stamps(self._files)
+        self._folders = stamps(folders)
         self._latest = self._loaded
 
     def _list_files(self) -> set[Path]:
@@ -50,6 +52,9 @@ class Watch:
         call. A save can take several steps.
         """
         if (folders := stamps(self._folders)) != self._folders:
-            self._folders, self._files = folders, self._list_files()
-        before, self._latest = self._latest, stamps([*self._files, *self._libraries])
+            files = self._list_files()
+            self._folders = folders
+            self._files = files
+        before = self._latest
+        self._latest = stamps([*self._files, *self._libraries])
         return before == self._latest != self._loaded | self._libraries

@@ -61,7 +61,8 @@ class MeasuredValues:
             numbers = write_overflow(
                 [Step(OVERFLOW, "for a replay", "done", replay={"text": part}) for part in parts]
             )
-            self.latest, self.overflow = {}, [*self.overflow, *numbers]
+            self.latest = {}
+            self.overflow = [*self.overflow, *numbers]
             self.is_cut |= not numbers
 
         if self.latest:

@@ -14,7 +14,8 @@ from collections.abc import Callable, Iterator
 from .._programs._journal import Step
 from ..types import Value
 
-NAMED, WAITS = ("once", "step"), ("sleep", "until")
+NAMED = ("once", "step")
+WAITS = ("sleep", "until")
 
 
 class Replay:
@@ -24,7 +25,9 @@ class Replay:
         """
         self.last = next((step for step in reversed(steps) if step.kind in NAMED + WAITS), None)
         """The last step that an earlier process began."""
-        self.steps, self._kept, self.compares_waits = steps, kept, compares_waits
+        self.steps = steps
+        self._kept = kept
+        self.compares_waits = compares_waits
         # The index of the next step to consider, and how many of its repetitions have been passed.
         self._position = self._repeats = 0
         self._furthest = -1
@@ -98,7 +101,8 @@ class Replay:
             for step in self.steps[self._position : position]
             if step.kind == "keep"
         )
-        self._position, self._repeats = position, 0
+        self._position = position
+        self._repeats = 0
 
     def _waits_at(self, place: str) -> Iterator[Step]:
         return (step for step in self._candidates() if step.replay.get("at") == place)

@@ -214,7 +214,8 @@ class ReplayedMeasurements(JournaledRun):
                 # It replaces the loop's earlier sleeps in the journal, so it needs their values.
                 task.measured = task.last_measured.followed_by(task.measured)
             self._store_measured(task, step)
-            task.last_measured, task.measured = task.measured, MeasuredValues()
+            task.last_measured = task.measured
+            task.measured = MeasuredValues()
         elif step.kind == "step":
             task.measured = MeasuredValues()
         super()._write(step)

@@ -81,7 +81,8 @@ class RowPositions(ReplayedMeasurements):
 
     def _is_recorded(self, place: str, call: int) -> bool:
         """Whether an earlier process has recorded the row of this call."""
-        replay, (stored_steps, stored_calls) = self._tasks.main.replay, self._stored
+        replay = self._tasks.main.replay
+        stored_steps, stored_calls = self._stored
         if self.journal.code != self._code:
             # Other code has other places and waits, so only the number of rows can be compared.
             if replay.has_caught_up:

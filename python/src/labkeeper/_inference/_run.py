@@ -39,10 +39,8 @@ class Run(RowPositions, RunCommands, RunSteps):
         """
         if self.journal.ending:
             return self.journal.ending
-        hook, threading.excepthook = (
-            threading.excepthook,
-            partial(self._on_thread_error, threading.excepthook),
-        )
+        hook = threading.excepthook
+        threading.excepthook = partial(self._on_thread_error, hook)
         try:
             cause, report = self._call_run()
             is_stopped = self._cleanup_deadline is not None
@@ -58,7 +56,8 @@ class Run(RowPositions, RunCommands, RunSteps):
             "" if cause and self._failure == CLEANUP_IN_DOUBT else self._failure,
             cause or self._tasks.unhandled_error,
         ]
-        failure, main = "; ".join(filter(None, causes)), self._tasks.main
+        failure = "; ".join(filter(None, causes))
+        main = self._tasks.main
         if (
             not failure
             and is_stopped

@@ -48,7 +48,8 @@ class RunCommands(DirectWrites):
         arguments: tuple[Any, ...],
         keywords: dict[str, Any],
     ) -> Any:
-        step, described = self._named("once", name), StepCall(deed, arguments, keywords)
+        step = self._named("once", name)
+        described = StepCall(deed, arguments, keywords)
         if recorded := described.recorded_instead(step):
             self._diverge(f"{_label(step)} calls {described.text}", recorded)
         key = self._key(name)
@@ -109,8 +110,10 @@ class RunCommands(DirectWrites):
         """Compares the commands of a function whose variables have changed. Other functions are not
         called again.
         """
-        task, inputs = self._tasks.current(), digest_inputs(call)
-        recorded, step.replay["inputs"] = step.replay.get("inputs"), inputs
+        task = self._tasks.current()
+        inputs = digest_inputs(call)
+        recorded = step.replay.get("inputs")
+        step.replay["inputs"] = inputs
         if recorded is None or (inputs and inputs == recorded) or task.is_stop_raised:
             return
         # The commands are journaled at the end of the step. Until then, only the site has them.
@@ -139,7 +142,8 @@ class RunCommands(DirectWrites):
             or not self._tasks.current().is_stop_raised
         ):
             return False
-        outcome, later = step.replay.get("outcome"), self.journal.steps[step.number + 1 :]
+        outcome = step.replay.get("outcome")
+        later = self.journal.steps[step.number + 1 :]
         # Only a setpoint has a revision.
         tags = step.replay.get(
             "sets",
@@ -171,10 +175,9 @@ class RunCommands(DirectWrites):
     def _send(self, step: Step, call: Callable[[], object], *, check: bool) -> object:
         task = self._tasks.current()
         task.sent = {}
-        task.is_sending, task.interruptible_from = (
-            True,
-            self._lab._monotonic() + UNINTERRUPTED_COMMAND_S,
-        )
+        interruptible_from = self._lab._monotonic() + UNINTERRUPTED_COMMAND_S
+        task.is_sending = True
+        task.interruptible_from = interruptible_from
         try:
             return retry(call, self._pause)
         except LabError as error:
@@ -182,7 +185,8 @@ class RunCommands(DirectWrites):
                 raise
             return error.command
         finally:
-            task.is_sending, task.interruptible_from = False, math.inf
+            task.is_sending = False
+            task.interruptible_from = math.inf
             if "inputs" in step.replay and (sent := list(task.sent.values())):
                 step.replay["sent"] = [
                     len(sent),
@@ -231,10 +235,8 @@ class RunCommands(DirectWrites):
             task.sent[request.id] = method, request
         elif self._tasks.is_started_by_run(task) and (method != "StartRestore" or request.rows):
             if request.id != task.request:
-                task.command, task.request = (
-                    self._before_direct_write(task, method, request),
-                    request.id,
-                )
+                task.command = self._before_direct_write(task, method, request)
+                task.request = request.id
             request.id = task.command
             call = call._replace(request=request.SerializeToString())
         self._commands.note_request(method, request)
@@ -257,7 +259,9 @@ class RunCommands(DirectWrites):
         if (task := self._tasks.current()).dry_run:
             return
         if outcome.id in (task.command, task.request):
-            id, task.command, task.request = task.command, "", ""
+            id = task.command
+            task.command = ""
+            task.request = ""
             self._commands.add(id, outcome.tag, "cleanup" if self._is_in_cleanup() else "direct")
         self._commands.on_outcome(outcome)
 

@@ -23,10 +23,8 @@ class DirectWrites(ReplayedMeasurements):
         """Returns the id with which the command must be sent. The function of an unfinished `step`
         may repeat its writes.
         """
-        found, replay = (
-            f"a write to {getattr(request, 'tag', 'a preset')} outside once()",
-            task.replay,
-        )
+        found = f"a write to {getattr(request, 'tag', 'a preset')} outside once()"
+        replay = task.replay
         expected = replay.expected() or (
             None if task.depth or replay.has_caught_up else replay.last
         )
@@ -83,7 +81,8 @@ class DirectWrites(ReplayedMeasurements):
         step = task.last_command = task.last_command or Step(
             "command", "last command outside once", "done", repeats=-1
         )
-        step.repeats, step.result = step.repeats + 1, json.dumps(text)
+        step.repeats += 1
+        step.result = json.dumps(text)
         step.replay = {
             "task": task.key,
             "id": id,
@@ -98,11 +97,9 @@ class DirectWrites(ReplayedMeasurements):
         """Returns the journal's id, which the site accepts only once. Returns an empty text if the
         command needs a new id.
         """
-        text, recorded, id = (
-            describe_request(method, request),
-            json.loads(step.result),
-            str(step.replay["id"]),
-        )
+        text = describe_request(method, request)
+        recorded = json.loads(step.result)
+        id = str(step.replay["id"])
         if text != recorded:
             self._diverge(f"{text} outside once()", recorded)
         self._await_replay(text)

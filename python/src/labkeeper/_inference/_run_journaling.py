@@ -65,7 +65,8 @@ class JournaledRun(TaskState):
                 f"two steps are named {name!r}; in a loop, include the iteration in the name"
             )
         new = Step(kind, shorten(name))
-        task, step = self._tasks.at_named(new.name), self._tasks.by_name.get(new.name, new)
+        task = self._tasks.at_named(new.name)
+        step = self._tasks.by_name.get(new.name, new)
         self.activity = task.activity = name
         if step.kind != kind:
             raise Failed(
@@ -80,7 +81,9 @@ class JournaledRun(TaskState):
         else:
             task.replay.pass_named(step)
         self._names.add(name)
-        task.has_repeated_a_command, task.polls_until, task.command_count = False, None, 0
+        task.has_repeated_a_command = False
+        task.polls_until = None
+        task.command_count = 0
         return step
 
     def _wait(self, kind: str, name: str, wait: float | None) -> Step:
@@ -109,7 +112,9 @@ class JournaledRun(TaskState):
                 step.replay["optional"] = "repeated" if task.has_repeated_a_command else "polling"
             last = task.last
             if kind == "sleep" and last and last.state == "done" and last.replay.get("at") == place:
-                step.number, step.repeats, task.last = last.number, last.repeats + 1, step
+                step.number = last.number
+                step.repeats = last.repeats + 1
+                task.last = step
         step.deadline = None if wait is None else self._lab._monotonic() + wait
         return step
 
@@ -198,10 +203,10 @@ class JournaledRun(TaskState):
         except Exception as error:
             vars(error).setdefault(STEP_ATTRIBUTE, truncate(task.activity, NAME_BYTES_MAX))
             task.error = f"{task.activity}: {_describe(error)}"
-            step.result, step.replay["error"] = (
-                encode_result(truncate(_describe(error), 2_000)),
-                encode_error(error),
-            )
+            description = encode_result(truncate(_describe(error), 2_000))
+            encoded_error = encode_error(error)
+            step.result = description
+            step.replay["error"] = encoded_error
             if (
                 isinstance(error, LabError)
                 and error.command is not None
@@ -213,7 +218,8 @@ class JournaledRun(TaskState):
         self._finish(step, "done")
 
     def _finish(self, step: Step, state: str) -> None:
-        step.state, task = state, self._tasks.current()
+        task = self._tasks.current()
+        step.state = state
         if step.kind == "step" and step.number >= 0:
             step.replay["next"] = max(
                 self.journal.count() if task.replay.has_caught_up else 0, step.number + 1
@@ -265,7 +271,8 @@ class JournaledRun(TaskState):
         """Marks a step that cleans up after an exception. If a replay does not repeat that
         exception, the run must still not go on.
         """
-        error, replay = sys.exception(), self._tasks.current().replay
+        error = sys.exception()
+        replay = self._tasks.current().replay
         last = replay.last
         if isinstance(error, Exception) and self._is_in_cleanup():
             step.replay["after"] = truncate(_describe(error), NAME_BYTES_MAX)

@@ -74,7 +74,8 @@ class RunSteps(JournaledRun):
         """Journals an assignment to a kept tag, and calls `store`. A replay assigns the journal's
         value, and only within the run.
         """
-        task, legacy = self._tasks.main, self._tasks.legacy
+        task = self._tasks.main
+        legacy = self._tasks.legacy
         if legacy and legacy.assign_kept(name, json.dumps(value)):
             vars(self._program)[name] = value
             return

@@ -28,9 +28,11 @@ class StepCall:
         keywords: Mapping[str, Any],
     ) -> None:
         while isinstance(function, partial):
-            arguments, keywords = (*function.args, *arguments), {**function.keywords, **keywords}
+            arguments = (*function.args, *arguments)
+            keywords = {**function.keywords, **keywords}
             function = function.func
-        owner, name = getattr(function, "__self__", None), getattr(function, "__name__", "")
+        owner = getattr(function, "__self__", None)
+        name = getattr(function, "__name__", "")
         options = {key: to_plain(value) for key, value in keywords.items() if key not in _IGNORED}
         self._values: list[Any] = [str(owner)] if isinstance(owner, TagName) else []
         self._values += [
@@ -75,12 +77,11 @@ def describe_request(method: str, request: Message) -> str:
     if method == "SteerRamp":
         return shorten(f"{enum_name('RampSteer', request.how)}({json.dumps(request.tag)})")
     if method == "RunAction":
-        name, options = "run", json.loads(request.arguments_json or "{}")
+        name = "run"
+        options = json.loads(request.arguments_json or "{}")
     else:
-        name, options = (
-            "set",
-            {"ramp_per_s": request.ramp_per_s} if request.HasField("ramp_per_s") else {},
-        )
+        name = "set"
+        options = {"ramp_per_s": request.ramp_per_s} if request.HasField("ramp_per_s") else {}
     values = to_plain([request.tag, from_value(request.value), *([options] if options else [])])
     return shorten(f"{name}({json.dumps(values, sort_keys=True)[1:-1]})")
 
@@ -104,7 +105,8 @@ class DryRun:
         """`sent` has the number and the text of the journal's commands, or is the site's command
         with the step's key.
         """
-        self._sent, self._has_ended = sent, False
+        self._sent = sent
+        self._has_ended = False
         self._texts: list[str] = []
         self.expected: str = (
             f"{sent.tag} = {sent.arguments or sent.value}" if isinstance(sent, Outcome) else sent[1]
@@ -125,17 +127,16 @@ class DryRun:
         if not self._has_ended:
             self._texts.append(describe_request(method, request))
             if not isinstance(sent, Outcome):
-                self._has_ended, self.is_same = (
-                    len(self._texts) == sent[0],
-                    self.found == self.expected,
-                )
+                self._has_ended = len(self._texts) == sent[0]
+                self.is_same = self.found == self.expected
             elif request.id == sent.id:
                 arguments = json.loads(getattr(request, "arguments_json", "") or "{}")
                 has_same_values = (
                     _may_be_converted(from_value(request.value), sent.value)
                     and arguments.items() <= sent.arguments.items()
                 )
-                self._has_ended, self.is_same = True, request.tag == sent.tag and has_same_values
+                self._has_ended = True
+                self.is_same = request.tag == sent.tag and has_same_values
         if self._has_ended:
             raise DryRunEnd
         if method == "StartRestore":

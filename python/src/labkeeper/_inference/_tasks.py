@@ -91,8 +91,10 @@ class Tasks:
         """Must be called in the thread that calls `run`. `driver` is the thread of the program's
         other methods.
         """
-        self._driver, self._outermost = driver, outermost
-        self._local, self._lock = threading.local(), threading.Lock()
+        self._driver = driver
+        self._outermost = outermost
+        self._local = threading.local()
+        self._lock = threading.Lock()
         self._occurrences: Counter[str] = Counter()
         self._earlier_threads = set(threading.enumerate())
         self._started: list[Task] = []
@@ -235,11 +237,11 @@ class Tasks:
             self.running()
             with self._lock:
                 self._started.append(task)
-        task.key, task.is_key_final, task.replay = (
-            key,
-            is_final,
-            self.legacy or self._replays.get(key) or _empty(),
-        )
+
+        replay = self.legacy or self._replays.get(key) or _empty()
+        task.key = key
+        task.is_key_final = is_final
+        task.replay = replay
         self._load_last_command(task)
 
     def running(self) -> list[Task]:

@@ -110,7 +110,8 @@ def _fetch(session: Session, tag: str, until: float) -> Plan[tuple[Message, Any]
 
     def attempt(endpoint: str, attempt_timeout: float) -> Plan[tuple[Message, Any]]:
         yield OpenStream(endpoint, _GET, request, attempt_timeout)
-        header, data = None, bytearray()
+        header = None
+        data = bytearray()
         try:
             while messages := (yield from read_stream(_GET, attempt_timeout + MESSAGE_TIMEOUT_S)):
                 header = messages[0] if header is None else header

@@ -45,8 +45,10 @@ _ERRORS: dict[str, type[LabError]] = {
     "verify_failed": VerifyFailed,
     "unknown": errors.OutcomeUnknown,
 }
-_EXPIRED, UNKNOWN_COMMAND = "LAB3008", "LAB3014"
-_BAD_REQUEST, _NOT_STOPPED = "LAB5001", "LAB3032"
+_EXPIRED = "LAB3008"
+UNKNOWN_COMMAND = "LAB3014"
+_BAD_REQUEST = "LAB5001"
+_NOT_STOPPED = "LAB3032"
 _DEADLOCK = "LAB3033"
 _DEADLOCK_REMEDY = (
     'Send it with wait="committed". To use the actor\'s own action or kept tag, call the method or '
@@ -239,7 +241,8 @@ def command(
     """
     if bool(id) == (key is not None):
         raise TypeError("pass either the command's id or its key")
-    until, level = session.until(timeout), _level(wait)
+    until = session.until(timeout)
+    level = _level(wait)
     response = yield from session.nodes.call(
         "CommandService/GetCommand", {"id": id or make_id(key), "wait": level}, until
     )
@@ -379,7 +382,8 @@ def _steer(
     if how in ("STOP", "HALT"):
         session.setpoints.expect_stop(str(tag).rpartition("/")[0])
 
-    until, waits = session.until(timeout), WAIT_MS / 1e3
+    until = session.until(timeout)
+    waits = WAIT_MS / 1e3
     while True:
         try:
             response = yield from session.nodes.call(
@@ -405,7 +409,8 @@ def _submit(
     expires: Duration | None,
     timeout: Duration | None,
 ) -> Plan[Outcome]:
-    tag, level = fields["tag"], _level(wait)
+    tag = fields["tag"]
+    level = _level(wait)
     lifetime = session.timeout if expires is None else seconds(expires)
     sender = session.sender()
     if sender and timeout is None and wait != "committed":
@@ -576,7 +581,9 @@ def _follow(
 
     Unless it `is_fixed`, the timeout is extended for as long as the command may take.
     """
-    nodes, is_verifiable, detail = session.nodes, False, ""
+    nodes = session.nodes
+    is_verifiable = False
+    detail = ""
     limit = WaitLimit(session, until, is_fixed=is_fixed)
     try:
         while not _has_reached(status, wait):
@@ -669,10 +676,8 @@ def _seen(session: Session, status: Message) -> Outcome:
 
 
 def _outcome(session: Session, status: Message, error: LabError | None = None) -> Outcome:
-    state, value = (
-        cast(CommandState, enum_name("CommandState", status.state)),
-        from_value(status.value),
-    )
+    state = cast(CommandState, enum_name("CommandState", status.state))
+    value = from_value(status.value)
     if state in _ERRORS or status.error.code:
         kind = _ERRORS_BY_CODE.get(status.error.code) or _ERRORS.get(state, errors.OutcomeUnknown)
         message = status.error.message or state

@@ -28,7 +28,9 @@ class ControlLock:
         self.scope = scope_of(scope)
         self.lost: ControlLost | None = None
         self.asked_by = ""
-        self._session, self._reason, self._hold = session, reason, seconds(hold)
+        self._session = session
+        self._reason = reason
+        self._hold = seconds(hold)
         self._renew_every = self._hold / RENEWALS_PER_HOLD
         self._devices: list[str] = []
         self._process = 0
@@ -48,7 +50,8 @@ class ControlLock:
             reason=self._reason,
             hold_ms=hold_ms,
         )
-        self.lost, self._process = None, os.getpid()
+        self.lost = None
+        self._process = os.getpid()
         session.locks.append(self)
 
     def _covers(self, tag: str) -> bool:

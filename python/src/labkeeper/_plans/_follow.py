@@ -30,11 +30,9 @@ from ._hints import warn_of_unmatched_globs
 from ._split import count_until, split
 from ._tags import Tags, selectors
 
-_FOLLOW, _QUERY, _CHECK = (
-    "HistoryService/FollowHistory",
-    "HistoryService/QueryHistory",
-    "HistoryService/CheckHistory",
-)
+_FOLLOW = "HistoryService/FollowHistory"
+_QUERY = "HistoryService/QueryHistory"
+_CHECK = "HistoryService/CheckHistory"
 # After this time without a message, the plan checks that its node still responds. Owners store
 # their samples once a second.
 READ_TIMEOUT_S = 2.0
@@ -333,7 +331,8 @@ def follow(
         ...     if samples:
         ...         break
     """
-    globs, nodes = selectors(tags), session.nodes
+    globs = selectors(tags)
+    nodes = session.nodes
     at = None if position is None else Position.parse(position)
     now_ms = round((yield from nodes.site_time(session.until())) * 1e3)
     if at and at.site != nodes.site_id:
@@ -359,7 +358,8 @@ def follow(
             raise TransportError("the node ended the stream")
         return endpoint, messages
 
-    failures, is_first = 0, True
+    failures = 0
+    is_first = True
     while True:
         endpoint, (first, *messages) = yield from nodes.with_failover(open_stream, session.until())
         at = at or Position(nodes.site_id).advanced(first.positions, [])
@@ -372,7 +372,8 @@ def follow(
                 for message in messages:
                     runs += message.tags
                     if message.positions:
-                        after, gaps = at.advanced(message.positions, runs), []
+                        after = at.advanced(message.positions, runs)
+                        gaps = []
                         if periods := after.unchecked():
                             gaps = yield from _gaps(
                                 endpoint, globs, periods, GAPS_TIMEOUT_S * 2**failures
@@ -389,7 +390,9 @@ def follow(
                                         part, str(at.partly_advanced(message.positions, *progress))
                                     )
                                 )
-                        at, runs, failures = after, [], 0
+                        at = after
+                        runs = []
+                        failures = 0
                 if not (messages := (yield from _next_messages(session, endpoint))):
                     break
         except (TransportError, Refusal) as error:
@@ -470,5 +473,6 @@ def _gaps(
 
 def _clip(gaps: list[Message], start: int, end: int) -> list[Message]:
     for gap in gaps:
-        gap.from_unix_ms, gap.to_unix_ms = max(gap.from_unix_ms, start), min(gap.to_unix_ms, end)
+        gap.from_unix_ms = max(gap.from_unix_ms, start)
+        gap.to_unix_ms = min(gap.to_unix_ms, end)
     return [gap for gap in gaps if gap.from_unix_ms < gap.to_unix_ms]

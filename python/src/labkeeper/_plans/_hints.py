@@ -123,7 +123,8 @@ def matches(glob: str, tag: str) -> bool:
     """Matches as a node does: "**" is any number of parts, and a glob with fewer than three parts
     selects everything below it.
     """
-    (pattern, _, wanted), (name, _, suffix) = glob.partition("@"), tag.partition("@")
+    pattern, _, wanted = glob.partition("@")
+    name, _, suffix = tag.partition("@")
     parts = pattern.split("/")
     return wanted == suffix and _parts_match(parts + ["**"] * (len(parts) < 3), name.split("/"))
 
@@ -143,5 +144,6 @@ def _caller_level() -> int:
     level = 1
     frame: FrameType | None = sys._getframe(1)
     while frame and frame.f_globals.get("__name__", "").startswith("labkeeper."):
-        level, frame = level + 1, frame.f_back
+        level += 1
+        frame = frame.f_back
     return level

@@ -27,7 +27,8 @@ T = TypeVar("T")
 # The read timeout of each successive attempt. A frozen node is abandoned quickly, and a query for a
 # year of samples still gets enough time.
 READ_TIMEOUTS_S = (5.0, 20.0, 80.0, 80.0)
-_QUERY, _EXPORT = "HistoryService/QueryHistory", "HistoryService/ExportHistory"
+_QUERY = "HistoryService/QueryHistory"
+_EXPORT = "HistoryService/ExportHistory"
 
 
 def history(
@@ -61,7 +62,8 @@ def history(
         )
 
     def gather(read_timeout: float) -> Plan[History]:
-        tag_histories, rows = [], 0
+        tag_histories = []
+        rows = 0
         while messages := (yield from read_stream(_QUERY, read_timeout)):
             for tag_history in (
                 tag_history for message in messages for tag_history in message.tags
@@ -135,7 +137,8 @@ def export(
 
 def _build_query(session: Session, tags: Tags, start: When, end: When) -> Plan[dict[str, Any]]:
     now = yield from session.nodes.site_time(session.until())
-    first, last = unix_ms(start, now), unix_ms(end, now)
+    first = unix_ms(start, now)
+    last = unix_ms(end, now)
     if first >= last:
         raise ValueError(f"the start, {from_ms(first)}, is not before the end, {from_ms(last)}")
     return {
@@ -153,7 +156,8 @@ def _collect(
     The lab's timeout only limits the search for a node. A response may take longer, and is still
     retried if it is interrupted after that.
     """
-    request, interruptions = _wire.encode(method, fields), 0
+    request = _wire.encode(method, fields)
+    interruptions = 0
 
     def attempt(endpoint: str, timeout: float) -> Plan[T]:
         nonlocal interruptions

@@ -72,22 +72,25 @@ class HoldTimer:
     def __init__(
         self, lasting_s: float, poll_s: float = 0, stall_max_s: float = READ_TIMEOUT_S
     ) -> None:
-        self._lasting_s, self._gap_max_s, self._stall_max_s = (
-            lasting_s,
-            poll_s + CORRECTION_GAP_MAX_S,
-            stall_max_s,
-        )
+        self._lasting_s = lasting_s
+        self._gap_max_s = poll_s + CORRECTION_GAP_MAX_S
+        self._stall_max_s = stall_max_s
         self.since: float | None = None
         self._grants: list[Grant] = []
         self._is_in_gap = False
         self._last_met = self._corrected_at = -math.inf
 
     def restart(self) -> None:
-        self.since, self._is_in_gap, self._grants = None, False, []
+        self.since = None
+        self._is_in_gap = False
+        self._grants = []
 
     def resume(self, since: float, last_met: float, grants: list[Grant]) -> None:
         """Continues the hold of a process that a correction has ended."""
-        self.since, self._last_met, self._grants, self._is_in_gap = since, last_met, grants, True
+        self.since = since
+        self._last_met = last_met
+        self._grants = grants
+        self._is_in_gap = True
 
     def needs_grants(self, quality: str) -> bool:
         """Whether a reading begins or ends a gap. `observe` must then get the current grants before
@@ -125,5 +128,8 @@ class HoldTimer:
             if not self._is_in_gap:
                 self.restart()
             return False
-        self.since, self._last_met = now if self.since is None else self.since, now
+
+        if self.since is None:
+            self.since = now
+        self._last_met = now
         return now - self.since >= self._lasting_s

@@ -83,7 +83,8 @@ def complete(
         responses = []
         yield Sleep(BACKOFF_S)
     readings = _tags.to_readings(globs, found)
-    readings._arrays, readings._unsettled = arrays, unsettled
+    readings._arrays = arrays
+    readings._unsettled = unsettled
     if session.open_runs and arrays:
         readings._axes = yield from _measure_axes(session, readings, until)
     session.setpoints.last_unsettled = unsettled

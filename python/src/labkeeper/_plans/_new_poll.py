@@ -47,7 +47,8 @@ class NewPoll:
             measured = yield from _measure(session, reading.tag, wait_s)
         except (Unreachable, Rejected) as error:
             if error.code != _UNKNOWN_CALL:
-                self._unanswered, self._retry_at = reading, clock.monotonic() + _RETRY_S
+                self._unanswered = reading
+                self._retry_at = clock.monotonic() + _RETRY_S
                 return None
 
             # A node before version 0.3 cannot measure.

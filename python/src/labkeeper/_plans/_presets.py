@@ -17,7 +17,8 @@ from ._hints import warn_of_preset, warn_of_unknown_tags
 
 # How often a running restore is queried. A row without a ramp takes about this long.
 _POLL_S = 0.1
-_BAD_REQUEST, _LEVEL_NEEDED = "LAB5001", "LAB4015"
+_BAD_REQUEST = "LAB5001"
+_LEVEL_NEEDED = "LAB4015"
 
 
 @dataclass(frozen=True)
@@ -200,7 +201,8 @@ def save_preset(
         captured = yield from session.read_local(
             "PresetService/CapturePreset", selectors=globs, at_unix_ms=at_ms, name=name
         )
-        rows, omitted = _rows(captured.preset), {tag.tag: tag.reason for tag in captured.omitted}
+        rows = _rows(captured.preset)
+        omitted = {tag.tag: tag.reason for tag in captured.omitted}
         if not rows:
             reasons = "; ".join(f"{tag}: {why}" for tag, why in list(omitted.items())[:3])
             raise Rejected(

@@ -35,7 +35,8 @@ def select_if_required(session: Session, tag: str, value: Value | None) -> Plan[
     spec = (yield from session.call("SiteService/GetSite")).site.devices[device].tags[name]
     if not spec.HasField("select_ms") or (value is not None and value == from_value(spec.safe)):
         return None
-    key, wire_value = make_id(None), None if value is None else to_value(value)
+    key = make_id(None)
+    wire_value = None if value is None else to_value(value)
     response = yield from session.mutate(
         "CommandService/SelectTag",
         id=make_id(key),

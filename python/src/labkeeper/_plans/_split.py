@@ -24,16 +24,21 @@ class _SortedRun:
 
     def __init__(self, run: Message) -> None:
         self._fields = {"tag": run.tag, "unit": run.unit, "type": run.type}
-        self.times, self._values = array("q", run.time_ms), array("q", run.value)
-        self._quality, self._text, self.start = run.quality, dict(run.text), 0
+        self.times = array("q", run.time_ms)
+        self._values = array("q", run.value)
+        self._quality = run.quality
+        self._text = dict(run.text)
+        self.start = 0
         if (times := array("q", sorted(self.times))) != self.times:
             rows = sorted(range(len(times)), key=self.times.__getitem__)
-            self.times, self._values = times, array("q", (self._values[row] for row in rows))
+            self.times = times
+            self._values = array("q", (self._values[row] for row in rows))
             self._quality = bytes(self._quality[row] for row in rows)
             self._text = {new: self._text[row] for new, row in enumerate(rows) if row in self._text}
 
     def take(self, until_ms: int) -> Message:
-        start, end = self.start, bisect_right(self.times, until_ms, self.start)
+        start = self.start
+        end = bisect_right(self.times, until_ms, self.start)
         self.start = end
         return pb.TagHistory(
             time_ms=self.times[start:end].tobytes(),

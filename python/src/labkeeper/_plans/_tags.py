@@ -131,7 +131,9 @@ def watch(
     """
     if not 1 <= hz <= 50 or hz != int(hz):
         raise ValueError(f"hz={hz!r}: expected a whole number of updates per second, from 1 to 50")
-    globs, nodes, state = selectors(tags), session.nodes, WatchState()
+    globs = selectors(tags)
+    nodes = session.nodes
+    state = WatchState()
     request = _wire.encode(_WATCH, {"selectors": globs, "rate_hz_max": int(hz), "columns": True})
 
     def open_stream(endpoint: str, attempt_timeout: float) -> Plan[tuple[str, Update]]:
@@ -186,7 +188,8 @@ class WatchState:
             raise TransportError("the node ended the watch")
         before = self._metadata
         if is_new_stream:
-            self._metadata, self._index = {}, ColumnIndex({})
+            self._metadata = {}
+            self._index = ColumnIndex({})
             self._skipped += self._skipped_at_node
         cells: dict[str, RawSample] = {}
         for message in messages:
@@ -313,7 +316,8 @@ def _decode_array(code: str, little_endian: bytes) -> array[Any]:
 def _raw_sample(reading: Message) -> RawSample:
     sample = reading.sample
     quality = sample.refined_quality or sample.quality
-    value, kind = from_value(sample.value), KINDS[sample.value.WhichOneof("kind")]
+    value = from_value(sample.value)
+    kind = KINDS[sample.value.WhichOneof("kind")]
     number = math.nan if value is None or isinstance(value, str) else float(value)
     text = (
         str(value)
@@ -334,10 +338,8 @@ def _metadata(reading: Message) -> dict[str, Any]:
     setpoint = None
     if reading.HasField("setpoint"):
         raw = reading.setpoint
-        state, time = (
-            enum_name("CommandState", raw.state),
-            datetime.fromtimestamp(raw.set_unix_ms / 1000, UTC) if raw.set_unix_ms else None,
-        )
+        state = enum_name("CommandState", raw.state)
+        time = datetime.fromtimestamp(raw.set_unix_ms / 1000, UTC) if raw.set_unix_ms else None
         lost = (
             SetpointLoss(from_value(raw.lost.actual), raw.lost.cause)
             if raw.HasField("lost")

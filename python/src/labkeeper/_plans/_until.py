@@ -66,7 +66,8 @@ def until(
     """
     if not isinstance(tag, str) or _tags.is_glob(tag):
         raise ValueError(f"until waits for one tag, not for {tag!r}")
-    condition, clock = Condition(holds, near, within, above, below), session.nodes.clock.monotonic
+    condition = Condition(holds, near, within, above, below)
+    clock = session.nodes.clock.monotonic
     lasting_s = hold_seconds(lasting, timeout)
     deadline = math.inf if timeout is None else session.until(timeout)
     reading: Reading | None = None
@@ -84,7 +85,9 @@ def until(
 
     # Unlike the first update of a watch, this reading is never older than a verified setpoint.
     initial, poll_s = yield from _tags.read_with_poll(session, tag)
-    hold, newest, endpoint = HoldTimer(lasting_s, poll_s), NewestReading(initial), ""
+    hold = HoldTimer(lasting_s, poll_s)
+    newest = NewestReading(initial)
+    endpoint = ""
     poll = NewPoll()
     with closing(_tags.watch(session, tag, hz=_HZ, idle=True)) as watch:
         step = next(watch)
@@ -104,7 +107,8 @@ def until(
                     new = yield from poll.confirm(session, reading, deadline - clock())
                     if new is not None:
                         newest.prefer(new)
-                        reading, is_met = new, condition.is_met_by(new)
+                        is_met = condition.is_met_by(new)
+                        reading = new
 
                 counts = is_met and poll.has_arrived
                 if reading is not None and (
@@ -141,7 +145,8 @@ def until(
 def _has_lasted(
     session: Session, endpoint: str, hold: HoldTimer, reading: Reading, is_met: bool
 ) -> Plan[bool]:
-    nodes, now = session.nodes, session.nodes.clock.monotonic()
+    nodes = session.nodes
+    now = session.nodes.clock.monotonic()
     if hold.needs_grants(reading.quality):
         try:
             yield from nodes.check_node(endpoint, ATTEMPT_TIMEOUT_S)
@@ -178,7 +183,8 @@ class NewestReading:
     """
 
     def __init__(self, initial: Reading) -> None:
-        self._initial, self._is_replaced = initial, False
+        self._initial = initial
+        self._is_replaced = False
         self._watched: Reading | None = None
 
     def prefer(self, reading: Reading) -> None:
@@ -230,13 +236,11 @@ class Condition:
                 f"no value is both above {above} and below {below}; to wait for either, pass a "
                 "function"
             )
-        self._holds, self._near, self._within, self._above, self._below = (
-            holds,
-            near,
-            within or 0,
-            above,
-            below,
-        )
+        self._holds = holds
+        self._near = near
+        self._within = within or 0
+        self._above = above
+        self._below = below
 
     def is_met_by(self, reading: Reading) -> bool:
         if reading.access == "write":

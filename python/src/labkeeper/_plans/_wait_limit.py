@@ -14,8 +14,11 @@ from .._rpc._wire import Message, enum_name
 # How long a call waits beyond its command's deadline. A write that starts at the last moment is
 # tried three times, 2 s apart by default.
 GRACE_S = 7.0
-# The node's defaults: the verify timeout without and with `done`, and an action's `within`.
-_VERIFY_S, _MOVE_S, _WITHIN_S = 2.0, 3600.0, 10.0
+# The node's default verify timeouts, without and with `done`.
+_VERIFY_S = 2.0
+_MOVE_S = 3600.0
+# The node's default for an action's `within`.
+_WITHIN_S = 10.0
 # An owner sends a setpoint this often if the device does not confirm it.
 _WRITES_MAX = 3
 # A readback that may take longer belongs to a device that moves. A shorter timeout only covers a
@@ -58,7 +61,8 @@ def fetch_write_times(session: Session, tag: str) -> Plan[WriteTimes]:
 
 
 def _write_times(device: Message, tag: Message, now: float) -> WriteTimes:
-    is_action, has_done = tag.HasField("action"), tag.HasField("done")
+    is_action = tag.HasField("action")
+    has_done = tag.HasField("done")
     is_readable = not is_action and enum_name("Access", tag.access) != "write"
     response_s = device.timeout_ms / 1e3
 
@@ -90,8 +94,11 @@ class WaitLimit:
     """
 
     def __init__(self, session: Session, until: float, *, is_fixed: bool) -> None:
-        self._session, self.until, self._is_fixed = session, until, is_fixed
-        self._state, self._state_since = "", 0.0
+        self._session = session
+        self.until = until
+        self._is_fixed = is_fixed
+        self._state = ""
+        self._state_since = 0.0
         self._is_extended = False
 
     def time_left(self) -> float:
@@ -105,7 +112,9 @@ class WaitLimit:
         clock = self._session.nodes.clock
         state = enum_name("CommandState", status.state)
         if state != self._state:
-            self._state, self._state_since, self._is_extended = state, clock.monotonic(), False
+            self._state = state
+            self._state_since = clock.monotonic()
+            self._is_extended = False
 
         if status.HasField("ramp") and state == "dispatched":
             if status.ramp.time_to_target_s > 0:

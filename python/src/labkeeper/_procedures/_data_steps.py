@@ -63,7 +63,8 @@ class DataSteps(SequencedRun):
 
     @cached_property
     def _comparison(self) -> RowComparison:
-        session, id = self._lab._session, self.record.id
+        session = self._lab._session
+        id = self.record.id
         return RowComparison(
             lambda row: self._lab._execute(
                 read_rows(session, id, first_row=row, without_arrays=True)
@@ -89,7 +90,8 @@ class DataSteps(SequencedRun):
                     "the readings do not fit into one step; measure fewer tags in each"
                 )
 
-        entry.state, entry.data = "done", measurement.data
+        entry.state = "done"
+        entry.data = measurement.data
         self._unrecorded.append((entry, measurement))
         if not any(each.unrecorded_tag() for each in self._waiting_measurements()):
             self._journal_measurements()
@@ -122,7 +124,8 @@ class DataSteps(SequencedRun):
     def record_row(self, row: Mapping[str, Any]) -> None:
         with self._entering("self.record()"):
             unsettled = self._lab._session.setpoints.take_unsettled()
-            self._row_calls, self._slept_s = self._row_calls + 1, 0.0
+            self._row_calls += 1
+            self._slept_s = 0.0
             self._rows_check = zlib.crc32(repr(sorted(row, key=str)).encode(), self._rows_check)
 
             # Only a call that has added no row is in the journal.

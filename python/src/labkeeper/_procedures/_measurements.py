@@ -74,7 +74,8 @@ class Measurement:
             reading = decode_reading(record)
             if _CELL not in record:
                 return reading
-            value, axis = self._copies[reading.tag], self._axes[reading.tag]
+            value = self._copies[reading.tag]
+            axis = self._axes[reading.tag]
             return dataclasses.replace(reading, value=value, axis=axis)
 
         return _each(self.data, restore)

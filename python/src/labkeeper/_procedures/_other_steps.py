@@ -145,7 +145,8 @@ class OtherSteps(SequencedRun):
             return decode_result(json.dumps(result))
 
     def _refuse_crashing_call(self) -> None:
-        has_crashed, self._has_call_crashed = self._has_call_crashed, False
+        has_crashed = self._has_call_crashed
+        self._has_call_crashed = False
         if has_crashed:
             raise Failed(
                 f"the process has crashed or hung {CRASHES_MAX} times here; {CRASH_REMEDY}"

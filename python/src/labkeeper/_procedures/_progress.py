@@ -33,7 +33,8 @@ class Progress:
     """The run's thread iterates, and the driver's thread describes."""
 
     def __init__(self, clock: Callable[[], float], is_replaying: Callable[[], bool]) -> None:
-        self._clock, self._is_replaying = clock, is_replaying
+        self._clock = clock
+        self._is_replaying = is_replaying
         self._loops: tuple[_Loop, ...] = ()
         """The open loops, the outermost first."""
         self._marks: tuple[_Mark, _Mark] | None = None
@@ -75,7 +76,8 @@ class Progress:
             self.forget_speed()
             return
 
-        marks, mark = self._marks, _Mark(self._clock(), *_position(self._loops))
+        marks = self._marks
+        mark = _Mark(self._clock(), *_position(self._loops))
         self._marks = (marks[0] if marks else mark, mark)
 
     def _seconds_left(self) -> float | None:
@@ -94,7 +96,8 @@ class Progress:
 
 def _position(loops: tuple[_Loop, ...]) -> tuple[float, float]:
     """Returns the finished fraction of the whole, and the share of the current item."""
-    fraction, share = 0.0, 1.0
+    fraction = 0.0
+    share = 1.0
     for loop in loops:
         if not loop.total:
             break

@@ -79,7 +79,8 @@ class ReadSteps(DataSteps):
         return result
 
     def _add_read(self, entry: Entry, data: Any) -> None:
-        entry.state, entry.data = "done", data
+        entry.state = "done"
+        entry.data = data
         if self._unrecorded:
             self._unrecorded.append((entry, None))
             return

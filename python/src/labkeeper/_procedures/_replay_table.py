@@ -32,7 +32,10 @@ class ReplayTable:
         execute: Callable[[Callable[[], Plan[Message]]], Message],
     ) -> None:
         """`attempt` is the number of this process. `execute` runs a plan until it succeeds."""
-        self._session, self._run, self._attempt, self._execute = session, run, attempt, execute
+        self._session = session
+        self._run = run
+        self._attempt = attempt
+        self._execute = execute
         self._buffer: RowBuffer | None = None
         self._page: dict[int, bytes] = {}
         """The values of the last read, by row. A replay needs them in order."""
@@ -78,9 +81,11 @@ class ReplayTable:
 
 
 def _split(page: Message, first_row: int) -> dict[int, bytes]:
-    values, offset = {}, 0
+    values = {}
+    offset = 0
     for column in page.columns:
         data = column.data
         for row, length in enumerate(column.lengths, first_row):
-            values[row], offset = data[offset : offset + length], offset + length
+            values[row] = data[offset : offset + length]
+            offset += length
     return values

@@ -34,7 +34,8 @@ class RowComparison:
 
     def find_difference(self, row: Mapping[str, Any]) -> str:
         """Compares the next row. Returns its first difference, or an empty text."""
-        number, self._next = self._next, self._next + 1
+        number = self._next
+        self._next += 1
 
         # A replay gets the first result of a measurement, so readings cannot differ.
         computed = {name: value for name, value in row.items() if not _is_reading(value)}
@@ -65,7 +66,8 @@ class RowComparison:
             self._page = {
                 column.name: to_plain_values(column) for column in page.columns if not column.array
             }
-            self._first, self._end = number, number + page.page_rows
+            self._first = number
+            self._end = number + page.page_rows
             self._reading_s += time.monotonic() - began if page.page_rows else math.inf
         return number < self._end
 

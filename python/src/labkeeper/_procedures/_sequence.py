@@ -41,7 +41,8 @@ _SHOWN_BYTES_MAX = 2_000
 # These steps change nothing, so they can wait for the row that has a measurement's arrays.
 _READING_KINDS = ("measure", "read")
 # The most steps and the most bytes of arrays that wait for a row. A crash repeats those steps.
-_WAITING_MAX, _WAITING_BYTES_MAX = 100, 64 << 20
+_WAITING_MAX = 100
+_WAITING_BYTES_MAX = 64 << 20
 
 
 def shown(result: object) -> str:
@@ -149,7 +150,8 @@ class SequencedRun(BaseRun):
         """Is called when `run` has ended or is being stopped, possibly more than once."""
 
     def _journal_measurements(self) -> None:
-        unrecorded, self._unrecorded = self._unrecorded, []
+        unrecorded = self._unrecorded
+        self._unrecorded = []
         for entry, measurement in unrecorded:
             if measurement and self.has_replay_table:
                 measurement.store_unrecorded(self._store_large)
@@ -174,7 +176,8 @@ class SequencedRun(BaseRun):
         new = self._new_entry(kind, name, identity)
         is_expected = self._is_expected(kind, identity)
         self.activity = f"{kind} {name}"
-        self._rows_check, self._slept_s = 0, 0.0
+        self._rows_check = 0
+        self._slept_s = 0.0
 
         if kind not in _READING_KINDS or (self.has_replay_table and self._is_waiting_too_long()):
             self._journal_arrays()
@@ -245,7 +248,8 @@ class SequencedRun(BaseRun):
             yield
         except (_Stopped, _CleanupTimeout) as stop:
             if entry.page:
-                entry.state, entry.data = "stopped", str(stop)
+                entry.state = "stopped"
+                entry.data = str(stop)
                 self._log.put(entry)
                 self._log.save()
             raise
@@ -289,7 +293,8 @@ class SequencedRun(BaseRun):
         return step
 
     def _journal_end(self, entry: Entry, result: Any = None) -> None:
-        entry.state, entry.data = "done", result
+        entry.state = "done"
+        entry.data = result
         self._log.put(entry, shown=shown(result))
         if result is None:
             self._log.save_if_listed()

@@ -25,9 +25,11 @@ LISTED_STEPS_MAX = 1_000
 # A page takes no further step once its JSON has this size. Together with the largest result, it
 # then still fits into the 32 KiB of a step's replay data.
 _PAGE_BYTES_MAX = 12 << 10
-_RUN, _CLEANUP = "run", "cleanup"
+_RUN = "run"
+_CLEANUP = "cleanup"
 # The rules of a run. Under the first, reads are no steps, and a run holds no outputs.
-FIRST_FORMAT, FORMAT = 1, 2
+FIRST_FORMAT = 1
+FORMAT = 2
 
 
 @dataclass(eq=False)
@@ -91,7 +93,8 @@ def _stored_entries(steps: list[Step], sequence: str) -> Iterator[Entry]:
 class StepLog:
     def __init__(self, journal: Journal, open_commands: Callable[[], object]) -> None:
         """`open_commands` returns the record of the commands that have not ended."""
-        self._journal, self._open_commands = journal, open_commands
+        self._journal = journal
+        self._open_commands = open_commands
         self._unsaved: dict[Page, None] = {}
         self.stored_cleanup_start = next(
             (step for step in journal.steps if step.replay.get(_CLEANUP)), None
@@ -168,7 +171,8 @@ class StepLog:
         return entry.page.step
 
     def save(self) -> None:
-        pages, self._unsaved = self._unsaved, {}
+        pages = self._unsaved
+        self._unsaved = {}
         for page in pages:
             page.step.replay["count"] = len(page.texts)
             page.step.replay["entries"] = _pack(page.texts)
@@ -196,11 +200,13 @@ class StepLog:
         return self._page
 
     def _seal(self) -> None:
-        page, self._page = self._page, None
+        page = self._page
+        self._page = None
         if page is None or len(page.texts) == 1:
             return
 
-        step, first = page.step, page.step.replay["first"]
+        step = page.step
+        first = page.step.replay["first"]
         step.kind = "steps"
         step.name = f"{first + 1} to {first + len(page.texts)}"
         step.state = "done"

@@ -27,7 +27,8 @@ if TYPE_CHECKING:
 _STOP_ATTEMPTS_MAX = 2
 # A restart repeats the plain sleep in progress. A shorter one adds as much as a slow restart.
 _PLAIN_SLEEP_MAX_S = 60.0
-_RESUMED, _RESUMED_TO_STOP = "resumed", "resumed to stop"
+_RESUMED = "resumed"
+_RESUMED_TO_STOP = "resumed to stop"
 CLEANUP_IN_DOUBT = (
     "it was stopped during a restart or takeover, so its cleanup may be incomplete; check its "
     "devices"
@@ -156,7 +157,8 @@ class BaseRun(RunRows, RunWaits):
         """Waits for the final outcomes of the run's commands. Returns whether the run was stopped
         before or during the wait.
         """
-        self._has_returned, self.activity = True, "waiting for the outcomes of its commands"
+        self._has_returned = True
+        self.activity = "waiting for the outcomes of its commands"
         while pending := self._check_commands():
             is_stopped = is_stopped or not self._program.running
             if is_stopped or has_failed or self._failure:
@@ -198,7 +200,8 @@ class BaseRun(RunRows, RunWaits):
         case. `notes` are stored for later processes.
         """
         self._wait_after_outage()
-        journal, failure = self.journal, self._failure
+        journal = self.journal
+        failure = self._failure
         if not (journal.is_complete or is_procedure or self._are_commands_retained()):
             raise self._too_old()
         code_change = (

@@ -19,12 +19,16 @@ class FastTimer:
     def __init__(
         self, actor: Any, name: str, method: Callable[[Any], object], every_s: float
     ) -> None:
-        self._actor, self._name, self._method, self._every_s = actor, name, method, every_s
+        self._actor = actor
+        self._name = name
+        self._method = method
+        self._every_s = every_s
         self.running_due: float | None = None
         """The due time that the first expiry has assigned. Another one stops the calls."""
         self.has_been_called = False
         """Whether a call has ended in this process."""
-        self._error, self._failed_at = "", -math.inf
+        self._error = ""
+        self._failed_at = -math.inf
 
     def start(self) -> None:
         threading.Thread(target=self._run, name=f"timer {self._name}", daemon=True).start()
@@ -55,5 +59,7 @@ class FastTimer:
             text = f"{type(error).__name__}: {error}"
             if text != self.problem():
                 traceback.print_exception(error)
-            self._error, self._failed_at = text, time.monotonic()
+            failed_at = time.monotonic()
+            self._error = text
+            self._failed_at = failed_at
         self.has_been_called = True

@@ -29,13 +29,11 @@ class JournaledHold:
         *,
         is_same_code: bool,
     ) -> None:
-        self._lab, self._journal, self._key, self._paths = (
-            lab,
-            journal,
-            # The steps of a procedure can share a number.
-            f"{step.number}.{step.repeats}" if step.repeats else str(step.number),
-            [device, tag],
-        )
+        self._lab = lab
+        self._journal = journal
+        # The steps of a procedure can share a number.
+        self._key = f"{step.number}.{step.repeats}" if step.repeats else str(step.number)
+        self._paths = [device, tag]
         self._timer = lab._hold_timer(lasting_s, tag)
         self._is_journaled = step.number >= 0
         self._epoch: int | None = None
@@ -44,10 +42,8 @@ class JournaledHold:
         self._stored_since: float | None = stored["since"] if isinstance(stored, dict) else None
         # A full journal may have ignored the end of the hold.
         if stored and self._stored_since is not None and is_same_code and journal.is_complete:
-            before, after = (
-                [Grant(*grant) for grant in stored["grants"]],
-                lab._read_grants(self._paths),
-            )
+            before = [Grant(*grant) for grant in stored["grants"]]
+            after = lab._read_grants(self._paths)
             is_recent = 0 <= lab._monotonic() - stored["observed"] <= CORRECTION_GAP_MAX_S
             if (
                 is_recent
@@ -58,7 +54,8 @@ class JournaledHold:
 
     def update(self, reading: Reading, is_met: bool) -> bool:
         """Records a reading, and returns whether the condition has lasted long enough."""
-        now, timer = self._lab._monotonic(), self._timer
+        now = self._lab._monotonic()
+        timer = self._timer
         if timer.needs_grants(reading.quality):
             timer.observe(self._lab._read_grants(self._paths), now)
         if timer.update(is_met, now, reading.quality):
@@ -67,12 +64,14 @@ class JournaledHold:
             self._stored_since = None
             self._journal.write_hold(self._key, None)
         if is_met and now - self._checked_at >= _STORE_EVERY_S:
-            self._checked_at, grants = now, self._lab._read_grants(self._paths)
+            grants = self._lab._read_grants(self._paths)
+            self._checked_at = now
             timer.observe(grants, now)
             # With another epoch, this process is about to be killed. The next one needs the grants
             # from before the correction.
             if self._is_journaled and grants and self._epoch in (None, grants[0].epoch):
-                self._epoch, self._stored_since = grants[0].epoch, timer.since
+                self._epoch = grants[0].epoch
+                self._stored_since = timer.since
                 self._journal.write_hold(
                     self._key, {"since": timer.since, "observed": now, "grants": grants}
                 )

@@ -35,13 +35,16 @@ Measurer = Callable[[str | list[str]], Any]
 # The polling interval for conditions. It is a fifth of a device's default polling interval.
 POLL_EVERY_S = 0.1
 # The site's limits for the texts of a journal, in bytes.
-NAME_BYTES_MAX, MESSAGE_BYTES_MAX, RESULT_BYTES_MAX = 500, 2_000, 16 << 10
+NAME_BYTES_MAX = 500
+MESSAGE_BYTES_MAX = 2_000
+RESULT_BYTES_MAX = 16 << 10
 STALE_WRITER = "LAB3070"
-# A node of version 0.2 does not know the service, and a site below feature level 3 rejects a
-# journal.
-_UNKNOWN_CALL, _LEVEL_NEEDED = "LAB5001", "LAB4015"
+# A node of version 0.2 does not know the service.
+_UNKNOWN_CALL = "LAB5001"
 # A current node gives a malformed request the same code.
 _BAD_REQUEST = _UNKNOWN_CALL
+# A site below feature level 3 rejects a journal.
+_LEVEL_NEEDED = "LAB4015"
 # The feature level from which the site knows the outputs of runs, and has replay tables.
 LEVEL_WITH_OUTPUTS = 6
 # The methods of `Lab` that return one result, and change nothing.
@@ -329,7 +332,8 @@ class Journal:
         """Makes this process the journal's only writer, and reads the steps of earlier
         processes.
         """
-        self._lab, self._lock = lab, threading.RLock()
+        self._lab = lab
+        self._lock = threading.RLock()
         self._deferred: dict[int, Step] = {}
         self.before_write: Callable[[Step], None] = lambda _: None
         """Called before a step is stored, even if the journal is full."""
@@ -371,7 +375,8 @@ class Journal:
             self._load(device, offset)
             # A correction of the site time moves the deadlines, so they must be read between two
             # equal offsets.
-            before, offset = offset, self._clock_offset(self._append())
+            before = offset
+            offset = self._clock_offset(self._append())
             if abs(offset - before) < _TIME_STEP_MIN_S:
                 break
         self.feature_level = opened.feature_level
@@ -399,7 +404,8 @@ class Journal:
             if not self.is_complete:
                 return
             if step.number < 0:
-                step.number, self._count = self._count, self._count + 1
+                step.number = self._count
+                self._count += 1
             self._deferred[step.number] = step
             if not defer:
                 self._flush()
@@ -467,7 +473,8 @@ class Journal:
                 stored.repeats == step.repeats
                 and (extension := (stored.wait_ms - round(step.wait * 1e3)) / 1e3) > 0
             ):
-                step.wait, step.deadline = step.wait + extension, step.deadline + extension
+                step.wait += extension
+                step.deadline += extension
 
     def count(self) -> int:
         """Returns the number of the next step."""
@@ -492,7 +499,8 @@ class Journal:
                 self.ending = state, message
 
     def _flush(self) -> None:
-        steps, self._deferred = self._deferred, {}
+        steps = self._deferred
+        self._deferred = {}
         for step in steps.values():
             fields = {
                 name: getattr(step, name)
@@ -520,7 +528,9 @@ class Journal:
                 session.nodes.call("RunService/AppendRun", fields, session.until(), is_write=True)
             )
         )
-        self.is_full, self.written_at = response.full, self._lab._monotonic()
+
+        self.written_at = self._lab._monotonic()
+        self.is_full = response.full
         self.is_suspended = response.suspended
         return response
 
@@ -545,16 +555,16 @@ class Journal:
                     json.loads(stored.replay or "{}"),
                     stored.repeats,
                 )
-                step.number, step.started = stored.number, stored.started_unix_ns / 1e9 + offset
+                step.number = stored.number
+                step.started = stored.started_unix_ns / 1e9 + offset
                 if stored.HasField("deadline_unix_ns"):
-                    step.wait, step.deadline = (
-                        stored.wait_ms / 1e3,
-                        stored.deadline_unix_ns / 1e9 + offset,
-                    )
+                    step.wait = stored.wait_ms / 1e3
+                    step.deadline = stored.deadline_unix_ns / 1e9 + offset
                 self.steps.append(step)
             if len(self.steps) >= page.step_count:
                 break
-        self.code, self.is_full = page.run.code, page.run.full
+        self.code = page.run.code
+        self.is_full = page.run.full
         self.ending = (
             (page.run.end.state, page.run.end.message) if page.run.HasField("end") else None
         )

@@ -51,7 +51,9 @@ class OpenCommand:
 
 class OpenCommands:
     def __init__(self, lab: ProgramLab, steps: list[Step]) -> None:
-        self._lab, self._lock, self._checked_at = lab, threading.Lock(), -math.inf
+        self._lab = lab
+        self._lock = threading.Lock()
+        self._checked_at = -math.inf
         # A step is written again when it ends, so the newest record is not always in the last step.
         records: list[tuple[int, dict[str, Any]]] = [
             step.replay["open"] for step in steps if "open" in step.replay
@@ -161,10 +163,12 @@ class OpenCommands:
                 raise
             if (failure := self._dropped_failure(id, command.tag)) is None:
                 return True
-            outcome, is_final = failure, True
+            outcome = failure
+            is_final = True
         if outcome.state == "superseded" or (
             outcome.state == "cancelled" and command.may_be_cancelled
         ):
             return True
-        command.tag, command.outcome = outcome.tag, outcome
+        command.tag = outcome.tag
+        command.outcome = outcome
         return is_final and not command.has_failed

@@ -24,7 +24,9 @@ from ._journal import RESULT_BYTES_MAX
 _ERROR_BYTES_MAX = 4_000
 # The keys that mark readings in a step's result, and the plain fields of a stored reading with
 # their defaults.
-_READING, _READINGS, _COMPLEX = "$reading", "$readings", "$complex"
+_READING = "$reading"
+_READINGS = "$readings"
+_COMPLEX = "$complex"
 _READING_FIELDS: dict[str, Any] = {
     **dict.fromkeys(
         ("tag", "unit", "quality", "owner", "why", "type", "access", "x", "number_format"), ""

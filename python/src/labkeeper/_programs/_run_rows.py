@@ -48,7 +48,9 @@ class RunRows(RunOutputs):
         super().__init__(program, lab, id, is_resumed=is_resumed)
         self._buffer: RowBuffer | None = None
         self._rows_lock = threading.RLock()
-        self._rows_attempt, self._rows_sent_at, self._has_lost_rows = 0, -math.inf, False
+        self._rows_attempt = 0
+        self._rows_sent_at = -math.inf
+        self._has_lost_rows = False
         self._stored_position: Any = None
         """The position of the earlier processes, if they have stored a row."""
         self.journal.before_write = self._before_journal_write
@@ -119,7 +121,8 @@ class RunRows(RunOutputs):
     def flush_rows(self) -> None:
         """Waits until all rows are acknowledged. If they cannot be, the run cleans up and fails."""
         with self._rows_lock:
-            buffer, failure = self._buffer, ""
+            buffer = self._buffer
+            failure = ""
             if buffer is None or self._has_lost_rows:
                 return
             buffer.close_batch()
@@ -129,10 +132,8 @@ class RunRows(RunOutputs):
                     buffer.acknowledge()
                     self._rows_sent_at = self._lab._monotonic()
             except LabError as error:
-                self._has_lost_rows, failure = (
-                    True,
-                    f"the rows from {buffer.acknowledged} on cannot be stored: {error}",
-                )
+                self._has_lost_rows = True
+                failure = f"the rows from {buffer.acknowledged} on cannot be stored: {error}"
         if failure:
             self._fail(failure)
 
@@ -150,7 +151,8 @@ class RunRows(RunOutputs):
         if not self._is_resumed or not self._has_rows() or self._has_lost_rows:
             return self._row_count(), RowCounts()
 
-        session, id = self._lab._session, self.record.id
+        session = self._lab._session
+        id = self.record.id
         try:
             found = self._lab._execute(read_rows(session, id, limit=0))
             counts = self._lab._execute(count_stored_rows(session, id, found.columns))

@@ -85,7 +85,10 @@ def _describe(error: BaseException) -> str:
 
 class RunState(ABC):
     def __init__(self, program: _Runnable, lab: ProgramLab, id: str, *, is_resumed: bool) -> None:
-        self._program, self._lab, self._id, self._is_resumed = program, lab, id, is_resumed
+        self._program = program
+        self._lab = lab
+        self._id = id
+        self._is_resumed = is_resumed
         self._code = truncate(f"{program._hello.digest} {type(program).__name__}", NAME_BYTES_MAX)
         self.journal = Journal(lab, program._hello.device, id, self._code, is_resumed=is_resumed)
         self.record = ProgramRecord(lab, self.journal.record)

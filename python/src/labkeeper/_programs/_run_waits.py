@@ -68,7 +68,8 @@ class RunWaits(RunState):
             is_same_code=self.journal.code == self._code,
         )
 
-        poll, newest = self._lab._new_poll(), None
+        poll = self._lab._new_poll()
+        newest = None
 
         with contextlib.closing(hold):
             self._await_setpoints(step, tag)
@@ -81,7 +82,8 @@ class RunWaits(RunState):
                 if is_met and not poll.has_arrived:
                     confirm = poll.confirm(self._lab._session, reading, _CONFIRM_S)
                     if (new := self._lab._execute(confirm)) is not None:
-                        reading, newest = new, NewestReading(new)
+                        reading = new
+                        newest = NewestReading(new)
                     is_met = new is not None and condition.is_met_by(new)
 
                 if hold.update(reading, is_met):

@@ -37,16 +37,19 @@ _CHECK_EVERY_S = 0.02
 _FAST_BELOW_S = 1.0
 # The shortest period. A measurement and a command through the site take up to a third of it.
 _EVERY_MIN_S = 0.1
-# A value that changes all the time is stored this often, like that of a timer of 1 s. The few
-# changes of a state machine are stored at once.
-_STORE_EVERY_S, _STORES_AT_ONCE = 1.0, 5
+# A value that changes all the time is stored this often, like that of a timer of 1 s.
+_STORE_EVERY_S = 1.0
+# The few changes of a state machine are stored at once.
+_STORES_AT_ONCE = 5
 # The longest pause after a failed expiry. It keeps a timer that fails for a day below 10,000
 # entries of the audit log. A shorter period applies instead, and adds no more entries than usual.
 _RETRY_S = 10.0
 # How often a paused actor asks whether a user has resumed it. That user then hardly waits.
 _PAUSE_CHECK_S = 0.5
-# The due times of a timer that is not running, and of a periodic timer before its first expiry.
-_STOPPED, _AT_ONCE = 0.0, 1.0
+# The due time of a timer that is not running.
+_STOPPED = 0.0
+# The due time of a periodic timer before its first expiry.
+_AT_ONCE = 1.0
 # The length that a text tag can hold.
 _TEXT_BYTES_MAX = 250
 
@@ -55,7 +58,8 @@ class Timer:
     """One timer of one actor. A method that is decorated with `timer` is such an object."""
 
     def __init__(self, actor: Any, action: TimerAction) -> None:
-        self._actor, self._action = actor, action
+        self._actor = actor
+        self._action = action
 
     def start(self, after: Duration = 0) -> None:
         """Starts or restarts the timer. Like an assignment, it is allowed in an action, and is

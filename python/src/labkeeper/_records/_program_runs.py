@@ -65,8 +65,10 @@ def program_run(session: Session, program: str) -> Plan[ProgramRun | None]:
     run, steps = yield from read_journal(session, program)
     if run is None:
         return None
-    end, ended = run.end, from_ns(run.end.time_unix_ns) if run.HasField("end") else None
-    state, started = end.state or "running", from_ns(run.started_unix_ns)
+    end = run.end
+    ended = from_ns(run.end.time_unix_ns) if run.HasField("end") else None
+    state = end.state or "running"
+    started = from_ns(run.started_unix_ns)
     return ProgramRun(
         run.id,
         state,

@@ -32,17 +32,16 @@ from ._row_marks import (
 # attempt.
 _BATCH_BYTES_MAX = 2 << 20
 # The site's limits. A row has room for the largest array of a tag.
-_BATCH_ROWS_MAX, _COLUMNS_MAX, _NAME_BYTES_MAX, _DIMENSIONS_MAX, _ROW_BYTES_MAX = (
-    65_536,
-    2_000,
-    255,
-    8,
-    36 << 20,
-)
+_BATCH_ROWS_MAX = 65_536
+_COLUMNS_MAX = 2_000
+_NAME_BYTES_MAX = 255
+_DIMENSIONS_MAX = 8
+_ROW_BYTES_MAX = 36 << 20
 ABSENT = -1
 _ELEMENTS = {dtype: element for element, dtype in DTYPES.items()} | {"bool": "bool"}
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-_pack_float, _pack_int = struct.Struct("<d").pack, struct.Struct("<q").pack
+_pack_float = struct.Struct("<d").pack
+_pack_int = struct.Struct("<q").pack
 _unpack_int = struct.Struct("<q").unpack
 
 # The element type, and for an array the lengths of its dimensions after the first.
@@ -337,8 +336,11 @@ class RowBuffer:
         rows stay whole.
         """
         cells, new_axes = self._with_changed_axes(cells)
-        columns, rows, size = self._columns, self._open_rows, 0
-        is_unusual, counts = False, self.counts
+        columns = self._columns
+        rows = self._open_rows
+        size = 0
+        is_unusual = False
+        counts = self.counts
         for name, (kind, unit, _, data) in cells.items():
             size += len(data)
             if kind[0] == "text" and is_mark(str(name), "text"):
@@ -369,7 +371,8 @@ class RowBuffer:
             or rows == _BATCH_ROWS_MAX
         ):
             self.close_batch()
-            columns, rows = self._columns, 0
+            columns = self._columns
+            rows = 0
         if is_unusual:
             cells = self._adapt(cells)
         try:
@@ -387,11 +390,10 @@ class RowBuffer:
             for column in columns.values():
                 column.truncate(rows)
             raise
-        self._open_rows, self._open_bytes, self.row_count = (
-            rows + 1,
-            self._open_bytes + size,
-            self.row_count + 1,
-        )
+
+        self._open_rows = rows + 1
+        self._open_bytes += size
+        self.row_count += 1
         self.counts = counts
         self._axes.update(new_axes)
 
@@ -403,7 +405,8 @@ class RowBuffer:
         if not given and not self._axes:
             return cells, {}
 
-        kept, new = dict(cells), {}
+        kept = dict(cells)
+        new = {}
         for name in dict.fromkeys([*given, *self._axes]):
             trace = name.removesuffix(AXIS_SUFFIX)
             if trace not in cells and trace + REAL_SUFFIX not in cells:
@@ -411,7 +414,8 @@ class RowBuffer:
 
             cell = kept.pop(name, None) or (self._columns[name].kind, None, 0, b"")
             if self._axes.get(name) != cell[3]:
-                kept[name], new[name] = cell, cell[3]
+                kept[name] = cell
+                new[name] = cell[3]
         return kept, new
 
     def close_batch(self) -> None:
@@ -435,8 +439,10 @@ class RowBuffer:
             name: _Column(column.kind, column.unit) for name, column in self._columns.items()
         }
         # Python raises KeyboardInterrupt only at calls and in loops, so it cannot separate these
-        # two changes.
-        self._columns, self._open_rows, self._open_bytes = emptied, 0, 0
+        # changes.
+        self._columns = emptied
+        self._open_rows = 0
+        self._open_bytes = 0
         self.batches += (batch,)
 
     def acknowledge(self) -> None:
@@ -493,7 +499,11 @@ class RowBuffer:
             if (column.kind, kind) == (_FLOAT, _INTEGER):
                 adapted[name] = _FLOAT, unit, 1, _integers_to_floats(data)
             elif (column.kind, kind) == (_INTEGER, _FLOAT):
-                column.kind, column.data = _FLOAT, bytearray(_integers_to_floats(column.data))
+                # The conversion comes first, so that an interrupt cannot leave integers in a
+                # column of floats.
+                floats = bytearray(_integers_to_floats(column.data))
+                column.kind = _FLOAT
+                column.data = floats
         return adapted
 
 

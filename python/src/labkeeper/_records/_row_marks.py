@@ -11,7 +11,9 @@ from typing import Literal, get_args
 QUALITY_SUFFIX = ".quality"
 UNSETTLED = "setpoints.unsettled"
 # The columns of an array's axis, and of the parts of complex numbers.
-AXIS_SUFFIX, REAL_SUFFIX, IMAGINARY_SUFFIX = ".x_axis", ".real_part", ".imag_part"
+AXIS_SUFFIX = ".x_axis"
+REAL_SUFFIX = ".real_part"
+IMAGINARY_SUFFIX = ".imag_part"
 
 OnBadReading = Literal["raise", "empty"]
 

@@ -64,7 +64,8 @@ def count_stored_rows(session: Session, run: int, columns: Iterable[Message]) ->
 
 def read_column(session: Session, run: int, name: str) -> Plan[list[Any]]:
     """Returns the stored values of one column, without NumPy."""
-    values, done = [], 0
+    values = []
+    done = 0
     while True:
         page = yield from read_rows(session, run, first_row=done, column=name)
         for column in page.columns:
@@ -99,7 +100,8 @@ def load_run(
         (array([[1., 2., 3.]]), {'bias': 'V'})
     """
     record = _runs.record_from_wire((yield from _runs.read_record(session, run)))
-    pages, done = [], 0
+    pages = []
+    done = 0
     total: int | None = None
     while total is None or done < total:
         limit = None if total is None else min(total - done, 2**31)
@@ -109,11 +111,9 @@ def load_run(
         pages.append(
             (page.page_rows, [column for column in page.columns if arrays or not column.array])
         )
+        done += page.page_rows
         # A takeover may drop rows that were not acknowledged.
-        done, total = (
-            done + page.page_rows,
-            page.row_count if total is None else min(total, page.row_count),
-        )
+        total = page.row_count if total is None else min(total, page.row_count)
         if progress:
             progress(done, total)
 

@@ -39,5 +39,6 @@ def _netcdf_names(names: Iterable[Hashable]) -> dict[Hashable, str]:
             replacement = name.replace("/", ".")
             while replacement in taken:
                 replacement += "_"
-            replacements[name], taken[replacement] = replacement, None
+            replacements[name] = replacement
+            taken[replacement] = None
     return replacements

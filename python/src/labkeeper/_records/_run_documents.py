@@ -26,7 +26,8 @@ _WAIT_S = 8.0
 # A large document gets one more second for each such number of bytes, as between the nodes.
 _BYTES_PER_S = 1 << 20
 _PLAIN_FIELDS = ("number", "kind", "name", "state", "result")
-_UNKNOWN_SCOPE, _RUN_STATE_CONFLICT = "LAB3043", "LAB3073"
+_UNKNOWN_SCOPE = "LAB3043"
+_RUN_STATE_CONFLICT = "LAB3073"
 
 
 @dataclass(frozen=True)
@@ -101,7 +102,8 @@ def run_journal(session: Session, run: RunRecord | int) -> Plan[ProgramRun | Non
         if (document := (yield from _get(session, record.id, "steps"))) is None:
             return None
     steps = tuple(map(_step_from_json, document["steps"]))
-    started, ended = from_ns(record.started_unix_ns), from_ns(record.ended_unix_ns)
+    started = from_ns(record.started_unix_ns)
+    ended = from_ns(record.ended_unix_ns)
     return ProgramRun(
         record.journal_id,
         record.state,
@@ -156,10 +158,8 @@ def store_settings(session: Session, id: int) -> Plan[None]:
         if reading.access == "read" or (reading.access == "write" and not reading.setpoint):
             continue
         is_json = not isinstance(reading.value, float) or math.isfinite(reading.value)
-        value, setpoint = (
-            reading.value if is_json else None,
-            reading.setpoint.value if reading.setpoint else None,
-        )
+        value = reading.value if is_json else None
+        setpoint = reading.setpoint.value if reading.setpoint else None
         settings[tag] = {
             "value": value,
             "unit": reading.unit,
@@ -217,7 +217,8 @@ def _step_from_json(step: dict[str, Any]) -> ProgramStep:
 
 def _put(session: Session, id: int, name: str, document: object) -> Plan[None]:
     text = json.dumps(document, separators=(",", ":"), ensure_ascii=False)
-    fields, waits = {"run": id, "name": name, "json": text}, _WAIT_S + len(text) / _BYTES_PER_S
+    fields = {"run": id, "name": name, "json": text}
+    waits = _WAIT_S + len(text) / _BYTES_PER_S
     yield from session.nodes.call(
         "RunDataService/PutRunDocument", fields, session.until(), waits=waits, is_write=True
     )

@@ -47,8 +47,10 @@ class RecordingState:
     ) -> None:
         check_on_bad_reading(on_bad_reading)
         self._on_bad_reading = on_bad_reading
-        self._session, self._start = session, (label, parameters or {}, segment, code)
-        self._buffer, self._buffer_lock = RowBuffer(), threading.Lock()
+        self._session = session
+        self._start = (label, parameters or {}, segment, code)
+        self._buffer = RowBuffer()
+        self._buffer_lock = threading.Lock()
         self._reported_at = time.monotonic()
         self._refusal: LabError | None = None
         self._ending: tuple[str, str] | None = None
@@ -196,11 +198,9 @@ class Recording(RecordingState):
     """
 
     def _begin(self) -> Self:
-        self._lab, self._sending, self._closed = (
-            self._session.via.lab,
-            threading.Lock(),
-            threading.Event(),
-        )
+        self._lab = self._session.via.lab
+        self._sending = threading.Lock()
+        self._closed = threading.Event()
         self._lab._execute(self._open())
         threading.Thread(target=self._send_loop, name=f"rows of run {self.id}", daemon=True).start()
         self._process = os.getpid()
@@ -325,7 +325,8 @@ class AsyncRecording(RecordingState):
                 async with self._sending:
                     await self._lab._execute(self._send_round())
 
-        self._lab, self._sending = self._session.via.lab, asyncio.Lock()
+        self._lab = self._session.via.lab
+        self._sending = asyncio.Lock()
         await self._lab._execute(self._open())
         self._sender = asyncio.create_task(send_loop(), name=f"rows of run {self.id}")
         return self

@@ -108,13 +108,15 @@ class RunData:
             raise KeyError(
                 f"the run has no column {name!r}; its columns are {', '.join(self._shown)}"
             )
-        numpy, column = _import("numpy"), self._columns[name]
+        numpy = _import("numpy")
+        column = self._columns[name]
         if not column.array and column.element != "text" and self._is_full(name):
             return self._elements(name)
         lengths = self._lengths(name)
         if column.element == "text":
             return _split(b"".join(part.data for part in self._parts(name)), lengths, bytes.decode)
-        elements, is_present = self._elements(name), lengths >= 0
+        elements = self._elements(name)
+        is_present = lengths >= 0
         if column.array:
             if len(lengths) and lengths.min() == lengths.max() > 0:
                 return elements.reshape(len(lengths), -1, *column.inner_shape)
@@ -149,7 +151,8 @@ class RunData:
             >>> frame.bias.tolist(), frame.attrs["units"]
             ([0.5], {'bias': 'V'})
         """
-        pandas, columns = _import("pandas"), {}
+        pandas = _import("pandas")
+        columns = {}
         for name, column in self._shown.items():
             values = self[name]
             if column.element == "time":
@@ -234,7 +237,8 @@ class RunData:
         return dataset.unstack(row).transpose(*index, ...)
 
     def _padded(self, name: str) -> Any:
-        values, column = self[name], self._shown[name]
+        values = self[name]
+        column = self._shown[name]
         is_ragged = column.array and values.dtype == object
         return _padded(values, column.inner_shape) if is_ragged else values
 
@@ -248,7 +252,8 @@ class RunData:
         stored_axes = {name + AXIS_SUFFIX for name in self._shown} & self._shown.keys()
         arrays = {name: self._padded(name) for name in self._shown if name not in stored_axes}
         axes: list[Axis] = []
-        dimensions, coordinates = {}, {}
+        dimensions = {}
+        coordinates = {}
 
         for name in [name for name in arrays if name + AXIS_SUFFIX in stored_axes]:
             stored = name + AXIS_SUFFIX
@@ -316,11 +321,14 @@ def to_plain_values(column: Message) -> list[Any]:
     """Returns the values of a `RunColumn` without NumPy. An array is a flat list, and a missing
     value is `None`.
     """
-    format, data, offset = _FORMATS.get(column.element, "s"), column.data, 0
+    format = _FORMATS.get(column.element, "s")
+    data = column.data
+    offset = 0
     values: list[Any] = []
     for length in column.lengths:
         layout = struct.Struct(f"<{max(length, 0)}{format}")
-        items, offset = layout.unpack_from(data, offset), offset + layout.size
+        items = layout.unpack_from(data, offset)
+        offset += layout.size
         values.append(
             None
             if length < 0

@@ -23,9 +23,12 @@ REPORT_EVERY_S = 30.0
 # How often a wait reads the record. A shorter interval would not show, because a program takes a
 # second to begin its next run.
 _POLL_EVERY_S = 0.1
-# The largest page that a node returns, and the most runs that it deletes at once.
-_PAGE_SIZE, _DELETED_MAX = 10_000, 1_000
-_RUN_STATE_CONFLICT, _RUN_NOT_DONE = "LAB3073", "LAB3074"
+# The largest page that a node returns.
+_PAGE_SIZE = 10_000
+# The most runs that a node deletes at once.
+_DELETED_MAX = 1_000
+_RUN_STATE_CONFLICT = "LAB3073"
+_RUN_NOT_DONE = "LAB3074"
 
 
 @dataclass(frozen=True)
@@ -222,7 +225,9 @@ def wait_run(
         ...         lab.start_run("furnace/anneal", {"top": top}), "12h", check=False
         ...     ).state
     """
-    id, clock, pause_cause = run_id_of(run), session.nodes.clock, ""
+    id = run_id_of(run)
+    clock = session.nodes.clock
+    pause_cause = ""
     deadline = math.inf if timeout is None else clock.monotonic() + seconds(timeout)
     try:
         while not (
@@ -505,7 +510,8 @@ def record_from_wire(run: Message) -> RunRecord:
     units = {}
     for parameter in run.parameters:
         name = parameter.name
-        values[name], units[name] = from_value(parameter.value), parameter.unit
+        values[name] = from_value(parameter.value)
+        units[name] = parameter.unit
 
     # A run that has marked rows says so in its warning and in its message.
     count = 0 if run.state == "done" and not run.warning and not run.message else None

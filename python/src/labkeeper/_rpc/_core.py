@@ -40,7 +40,9 @@ SKEW_MIN_S = 2.0
 # The gRPC statuses that concern the node rather than the request: cancelled, unknown, deadline
 # exceeded, resource exhausted, aborted, internal and unavailable.
 _TRANSIENT = {1, 2, 4, 8, 10, 13, 14}
-_NOT_INITIALISED, _TOO_LARGE, _CREDENTIAL_NEEDED = "LAB4002", "LAB5005", "LAB8001"
+_NOT_INITIALISED = "LAB4002"
+_TOO_LARGE = "LAB5005"
+_CREDENTIAL_NEEDED = "LAB8001"
 UNKNOWN_TAG = "LAB3001"
 # Permission denied, and unauthenticated. A node returns these before it checks whether an earlier
 # attempt took effect.
@@ -98,7 +100,8 @@ class Clock:
     def __init__(
         self, wall: Callable[[], float] = time.time, monotonic: Callable[[], float] = time.monotonic
     ) -> None:
-        self.wall, self.monotonic = wall, monotonic
+        self.wall = wall
+        self.monotonic = monotonic
         self._offset_s = 0.0
         self._origin = math.inf
         self._has_warned = False
@@ -166,7 +169,9 @@ class Nodes:
         dev: DevSite | None = None,
     ) -> None:
         self.order = self._configured = tuple(dict.fromkeys(endpoints))
-        self.clock, self._find_token, self._dev = clock, find_token, dev
+        self.clock = clock
+        self._find_token = find_token
+        self._dev = dev
         self._site = dev.site_id() if dev and dev.endpoint() else ""
         self.status: Message = None
         """The latest cluster status. A watch renews it about once a second."""
@@ -219,14 +224,16 @@ class Nodes:
         after `until`.
         """
         failures: dict[str, str] = {}
-        in_doubt, factor = False, 1
+        in_doubt = False
+        factor = 1
         tried: set[str] = set()
         untrusted: set[str] = set()
         while not failures or self.clock.monotonic() < until:
             endpoint = next((endpoint for endpoint in self.order if endpoint not in tried), None)
             if endpoint is None:
                 yield Sleep(BACKOFF_S * factor)
-                tried, factor = set(), min(2 * factor, BACKOFF_FACTOR_MAX)
+                tried = set()
+                factor = min(2 * factor, BACKOFF_FACTOR_MAX)
                 continue
             tried.add(endpoint)
             timeout = max(
@@ -368,7 +375,10 @@ class Nodes:
             if known in members or known in self._configured or not status.leader
         ]
         self.order = tuple(dict.fromkeys((*retained, *members)))
-        self.status, self._status_times[endpoint] = status, self.clock.monotonic()
+
+        now = self.clock.monotonic()
+        self.status = status
+        self._status_times[endpoint] = now
         return bool(status.leader)
 
     def _request(self, endpoint: str, method: str, request: bytes, timeout: float) -> Plan[Message]:

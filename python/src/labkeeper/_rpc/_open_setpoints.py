@@ -65,7 +65,8 @@ class OpenSetpoints:
     def confirm(self, setpoint: OpenSetpoint, id: str, revision: int, *, has_ended: bool) -> None:
         """Handles the site's first response. A program's run may have sent another `id`."""
         sent_id = setpoint.id
-        setpoint.id, setpoint.revision = id, revision
+        setpoint.id = id
+        setpoint.revision = revision
 
         # A rejected command has no revision, and replaces nothing.
         is_rejected = has_ended and not revision
@@ -101,7 +102,8 @@ class OpenSetpoints:
 
     def take_unsettled(self) -> tuple[str, ...]:
         """Returns the marks for a row, whose plain numbers lack them."""
-        tags, self.last_unsettled = self.last_unsettled, ()
+        tags = self.last_unsettled
+        self.last_unsettled = ()
         return tuple(sorted(self._failed.copy().union(tags)))
 
     def note_failure(self, tag: str) -> None:

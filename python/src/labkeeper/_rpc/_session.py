@@ -37,7 +37,9 @@ class Sender(NamedTuple):
 
 class Session:
     def __init__(self, nodes: Nodes, actor: str, timeout: Duration, lab: Any = None) -> None:
-        self.nodes, self.actor, self.timeout = nodes, actor, seconds(timeout)
+        self.nodes = nodes
+        self.actor = actor
+        self.timeout = seconds(timeout)
         self.via = Via(lab)
         # Control locks and selections belong to one client program of a user.
         self.client = f"python {os.urandom(4).hex()}"

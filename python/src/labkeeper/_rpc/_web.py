@@ -17,7 +17,8 @@ from . import _wire
 # tags.
 MESSAGE_BYTES_MAX = 256 << 20
 _HEADER_BYTES = 5
-_MESSAGE, _TRAILERS = 0, 0x80
+_MESSAGE = 0
+_TRAILERS = 0x80
 _UNIMPLEMENTED = b"12"
 _MONTHS = b"Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec".split()
 _WRONG_PORT = "is it the gRPC port (7600) of a node of version 0.2 or later?"
@@ -28,7 +29,8 @@ class TransportError(Exception):
 
     def __init__(self, cause: object, *, sent: bool = True) -> None:
         super().__init__("timed out" if isinstance(cause, TimeoutError) else str(cause))
-        self.sent, self.timed_out = sent, isinstance(cause, TimeoutError)
+        self.sent = sent
+        self.timed_out = isinstance(cause, TimeoutError)
         # Only `ssl.SSLCertVerificationError` has this attribute, and `ssl` is slow to import.
         self.is_untrusted = hasattr(cause, "verify_code")
 
@@ -40,7 +42,10 @@ class Refusal(Exception):
         self, status: int, message: str, code: str = "", remedy: str = "", tag: str = ""
     ) -> None:
         super().__init__(message)
-        self.status, self.message, self.code, self.remedy = status, message, code, remedy
+        self.status = status
+        self.message = message
+        self.code = code
+        self.remedy = remedy
         self.tag = tag
 
 
@@ -101,7 +106,8 @@ class GrpcWebCodec:
 
     def take(self) -> list[bytes]:
         """Returns the messages that have arrived. Raises if the call has failed."""
-        messages, self.messages = self.messages, []
+        messages = self.messages
+        self.messages = []
         if self.is_complete and (self._body or self._status.get(b"grpc-status") != b"0"):
             raise self._failure()
         return messages
@@ -140,7 +146,8 @@ class GrpcWebCodec:
     def _split_frames(self) -> None:
         body = self._body
         while len(body) >= _HEADER_BYTES:
-            flag, end = body[0], _HEADER_BYTES + int.from_bytes(body[1:_HEADER_BYTES])
+            flag = body[0]
+            end = _HEADER_BYTES + int.from_bytes(body[1:_HEADER_BYTES])
             if flag not in (_MESSAGE, _TRAILERS) or end > MESSAGE_BYTES_MAX:
                 raise TransportError(f"invalid frame of kind {flag} with {end} bytes")
             if len(body) < end:

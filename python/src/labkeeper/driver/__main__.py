@@ -134,10 +134,8 @@ def _with_device(
     # to a simulator, so that is not kept.
     from_dev = (not old and handover.remembered(args.original, args.device)) or Device(code.module)
     cls = code.load(args.class_name or old.get("class") or from_dev.class_name)
-    segments, default_segment = (
-        site.get("segments", {}),
-        from_dev.segment or _site_file.SEGMENT_DEFAULT,
-    )
+    segments = site.get("segments", {})
+    default_segment = from_dev.segment or _site_file.SEGMENT_DEFAULT
     device: _site_file.Keys = {
         "segment": args.segment
         or old.get("segment")
@@ -166,7 +164,8 @@ def _with_device(
             f"{name} has no segment {device['segment']}; add it, or choose one of: "
             f"{', '.join(segments)}"
         )
-    tables, value_actions = _site_file.tags(cls), _site_file.value_actions(cls)
+    tables = _site_file.tags(cls)
+    value_actions = _site_file.value_actions(cls)
     previous = None
     if (old.get("digest"), old.get("class")) == (device["digest"], cls.__name__):
         previous = tables
@@ -367,7 +366,8 @@ def deploy(args: argparse.Namespace) -> None:
             device = tomllib.loads(_deploy.decode_site_file(planned.read_bytes())[0])["devices"][
                 args.device
             ]
-        cls, link = code.load(device["class"]), device["link"]
+        cls = code.load(device["class"])
+        link = device["link"]
         if not link.startswith("host://"):
             check_settings(cls, device.get("settings", {}))
         handover.check_is_released(args.original, link)
@@ -842,7 +842,8 @@ def main(words: list[str] | None = None) -> None:
     words = sys.argv[1:] if words is None else words
     args = _parser().parse_args(words)
     try:
-        args.words, args.original = words, getattr(args, "dir", None)
+        args.words = words
+        args.original = getattr(args, "dir", None)
         if (
             args.original
             and args.command not in (new, wrap)

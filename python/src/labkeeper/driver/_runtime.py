@@ -103,7 +103,8 @@ class NodeLink(Link):
 
     def __init__(self, runtime: Runtime, timeout_ms: int) -> None:
         super().__init__()
-        self._runtime, self._timeout_ms = runtime, timeout_ms
+        self._runtime = runtime
+        self._timeout_ms = timeout_ms
 
     def _send(self, data: bytes, *, afresh: bool) -> None:
         self._exchange(send={"data": data, "afresh": afresh})
@@ -137,14 +138,14 @@ class Runtime:
     def __init__(self, port: Port, folder: Path) -> None:
         self.inbox: queue.SimpleQueue[Any] = queue.SimpleQueue()
         self.interrupts = Interrupts()
-        self._port, self._folder = port, folder
+        self._port = port
+        self._folder = folder
         self._driver = Driver()
         self._is_open = False
-        self._actions, self._events = (
-            Actions(self._driver),
-            Events(self._driver, self._announce_event),
-        )
-        self._guard, self._getters = Guard(), Getters(self._driver, self._report_doubt)
+        self._actions = Actions(self._driver)
+        self._events = Events(self._driver, self._announce_event)
+        self._guard = Guard()
+        self._getters = Getters(self._driver, self._report_doubt)
         self._long_setters = LongSetters(
             Driver, self._guard, self.interrupts, self._announce_event, self._report_unfinished
         )
@@ -154,10 +155,12 @@ class Runtime:
         self._permissions: queue.SimpleQueue[Any] = queue.SimpleQueue()
         self._ask_lock = threading.Lock()
         self._has_new_event = False
-        self._pushes, self._push_condition = Pushes(), threading.Condition()
+        self._pushes = Pushes()
+        self._push_condition = threading.Condition()
         self._push_order = threading.Lock()  # Held from taking a batch until it is sent.
         self._timer: KillTimer | None = None
-        self._until, self._timer_lock = 0, threading.Lock()
+        self._until = 0
+        self._timer_lock = threading.Lock()
 
     def run(self) -> NoReturn:
         threading.excepthook = lambda hook: self._on_thread_failed(
@@ -387,7 +390,8 @@ class Runtime:
                             "the connection to the instrument was opened again after an error"
                         )
                 case "close":
-                    was_open, self._is_open = self._is_open, False
+                    was_open = self._is_open
+                    self._is_open = False
                     if request.close:
                         self._long_setters.end_all("its device was reconfigured or handed over")
                     with contextlib.suppress(*expected), self._guard.skipping_refused():
@@ -431,7 +435,8 @@ class Runtime:
             )
         settings = {key: from_value(value) for key, value in hello.settings.items()}
         check_settings(cls, settings)
-        self._members, self._setters = members(cls), setters(cls)
+        self._members = members(cls)
+        self._setters = setters(cls)
         if hello.has_guard:
             self._guard = Guard(self._ask, hello.link)
         self._long_setters = LongSetters(
@@ -529,7 +534,9 @@ class Runtime:
     def _probe(self, name: str) -> bool:
         """Calls a getter, and returns whether the instrument was seen to respond."""
         link = self._driver.link if has_link(self._driver) else Link()
-        receipts, reads, value = link._receipts, set[str](), None
+        receipts = link._receipts
+        reads = set[str]()
+        value = None
         with (
             contextlib.suppress(DeviceError),
             self._getters.calling(name, may_reopen=False),
@@ -553,7 +560,8 @@ class Runtime:
             ) from None
 
     def _write(self, write: Any, begin_by: int) -> None:
-        member, value = self._members[write.tag], self._value(write)
+        member = self._members[write.tag]
+        value = self._value(write)
         _check_not_late(begin_by)
         with self._guard.requested(member):
             if isinstance(member, Kept):

@@ -203,7 +203,8 @@ def _narrowed(subject: str, in_site: Any, in_class: Keys, before: Keys) -> Any:
         isinstance(side.get(key), int | float) for side in (in_site, in_class) for key in _OPEN
     ):
         return in_site
-    limits, before = dict(in_site), _OPEN | before
+    limits = dict(in_site)
+    before = _OPEN | before
     if in_class["min"] > before["min"]:
         limits["min"] = max(in_site["min"], in_class["min"])
     if in_class["max"] < before["max"]:
@@ -269,7 +270,8 @@ def update_site(
     key.
     """
     previous = previous or {}
-    intended, notes = tomllib.loads(text), []
+    intended = tomllib.loads(text)
+    notes = []
 
     def change(path: list[str], keys: Keys) -> None:
         table = intended
@@ -318,7 +320,8 @@ def update_site(
     configured = dict(intended["devices"][name].get("tags", {}))
     stops = [keys.get("stop") for keys in (*configured.values(), *class_tags.values())]
     for tag, keys in class_tags.items():
-        old, old_class = configured.pop(tag, {}), previous.get(tag, {})
+        old = configured.pop(tag, {})
+        old_class = previous.get(tag, {})
         before = old.get("action")
         if isinstance(before, dict) and (action := keys.get("action")):
             # The keys that the user has added to an action are preserved, unless the class

@@ -74,7 +74,8 @@ class TwinServer(Server):
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
 
     def serve(self, connection: socket.socket) -> None:
-        ends, rest = self.twin.ends, b""
+        ends = self.twin.ends
+        rest = b""
         self._connections.add(connection)
         try:
             while len(rest) <= LINE_BYTES_MAX and (data := connection.recv(65536)):

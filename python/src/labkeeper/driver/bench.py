@@ -38,9 +38,11 @@ __all__ = [
     "run_program",
 ]
 
-# A node's time limits for the process start and for open(), and its grace period after each
-# deadline.
-START_S, OPEN_S, GRACE_S = 30.0, 10.0, 1.0
+# A node's time limits for the process start and for open().
+START_S = 30.0
+OPEN_S = 10.0
+# A node's grace period after each deadline.
+GRACE_S = 1.0
 # The pause between two requests for the next step of a long setter.
 RESUME_S = 0.01
 
@@ -99,7 +101,8 @@ class Bench:
         """
         if is_program(self.cls):
             # A program has no instrument. Its bench offers only `run_program`.
-            link, settings = "own", None
+            link = "own"
+            settings = None
         kind = _address.parse(link.replace("{twin}", "localhost:1")).kind
         if kind in ("host", "none"):
             raise ConfigError(
@@ -111,7 +114,8 @@ class Bench:
             )
         self._server = TwinServer(self.cls) if "{twin}" in f"{link}{settings}" else None
         twin_address = self._server.address if self._server else ""
-        self._link, self._is_gate = _address.parse(link.replace("{twin}", twin_address)), gate
+        self._link = _address.parse(link.replace("{twin}", twin_address))
+        self._is_gate = gate
         _address.check_installed(str(self._link))
         self._settings = {
             key: to_value(
@@ -234,10 +238,12 @@ class Bench:
             name: member for name, member in members(self.cls).items() if isinstance(member, Action)
         }
         self._require(tag, "action", list(actions))
-        action, text = actions[tag], "" if arguments is None else encode(arguments, "the arguments")
+        action = actions[tag]
+        text = "" if arguments is None else encode(arguments, "the arguments")
         if text and action.kind is not bool:
             # Like a node, pass the argument as the value of the tag.
-            named, only = json.loads(text), action.parameters.names[0]
+            named = json.loads(text)
+            only = action.parameters.names[0]
             is_value = list(named) == [only] and type(named[only]) in (int, float, str)
             value, text = (named[only], "") if is_value else (value, text)
         end = time.monotonic() + seconds(action.keys.get("timeout", self.timeout))
@@ -366,7 +372,8 @@ class Bench:
         self.open()
 
     def _start(self) -> None:
-        self._process, self._pushed = Process(self._code), {}
+        self._process = Process(self._code)
+        self._pushed = {}
         self._responses: queue.SimpleQueue[Any] = queue.SimpleQueue()
         threading.Thread(
             target=self._listen, args=(self._process, self._responses, self._pushed), daemon=True
@@ -397,7 +404,8 @@ class Bench:
         received_at = None
         for message in process.messages():
             if received_at or message.HasField("hello"):
-                before, received_at = received_at, time.monotonic()
+                before = received_at
+                received_at = time.monotonic()
                 self.longest_silence = max(
                     self.longest_silence, received_at - (before or received_at)
                 )
@@ -414,7 +422,8 @@ class Bench:
     def _disconnect(self) -> None:
         if self._stream:
             self._stream.close()
-        self._stream, self._is_open = None, False
+        self._stream = None
+        self._is_open = False
 
     def _call(self, seconds: float, **request: Any) -> Any:
         assert self._process
@@ -424,7 +433,8 @@ class Bench:
             if "open" in request
             else ""
         )
-        self._array_parts, self._unfinished_setter = [], ""
+        self._array_parts = []
+        self._unfinished_setter = ""
         while True:
             if request:
                 self._process.send(pb.ToDriver(**request))
@@ -440,7 +450,8 @@ class Bench:
                     self._array_parts.append(message.array_part)
                     request = {}
                 case "unfinished_setter":
-                    self._unfinished_setter, request = message.unfinished_setter, {}
+                    self._unfinished_setter = message.unfinished_setter
+                    request = {}
                 case "ended":
                     self.kill()
                     raise Crashed(message.ended)

@@ -64,7 +64,8 @@ class StoppableSignalW(SignalW[V]):
     """
 
     def __init__(self, backend: TagBackend[V], timeout: float = TIMEOUT_S, name: str = "") -> None:
-        self._tag_backend, self._sets = backend, 0
+        self._tag_backend = backend
+        self._sets = 0
         self._interruption: Interruption | None = None
         super().__init__(backend, timeout=timeout, name=name)
 
@@ -158,7 +159,8 @@ class StoppableSignalW(SignalW[V]):
             >>> await field.pause()
             >>> await field.resume()
         """
-        interruption, target = self._interruption, self._tag_backend._unreached
+        interruption = self._interruption
+        target = self._tag_backend._unreached
         if (
             interruption
             and interruption.is_paused
@@ -291,7 +293,8 @@ class Detector(StandardReadable):
     """
 
     def __init__(self, lab: Lab, name: str = "", timeout: float = TIMEOUT_S, **tags: str) -> None:
-        self._lab, self._timeout = lab, timeout
+        self._lab = lab
+        self._timeout = timeout
         self._backends = [(str(tag), MeasuredBackend(lab, tag)) for tag in tags.values()]
         with self.add_children_as_readables(StandardReadableFormat.HINTED_UNCACHED_SIGNAL):
             for child, (_, backend) in zip(tags, self._backends, strict=True):
@@ -312,7 +315,8 @@ class Detector(StandardReadable):
         """
         for _, backend in self._backends:
             backend.store(None)
-        tags, cause = [tag for tag, _ in self._backends], "the devices have not been read yet"
+        tags = [tag for tag, _ in self._backends]
+        cause = "the devices have not been read yet"
         try:
             async with asyncio.timeout(self._timeout):
                 while True:

@@ -72,12 +72,10 @@ class TagBackend(SignalBackend[V]):
 
     def __init__(self, lab: Lab, datatype: type[V], read: str = "", write: str = "") -> None:
         super().__init__(datatype)
-        self._lab, self._monitor, self._read, self._write = (
-            lab,
-            monitor_of(lab),
-            str(read),
-            str(write),
-        )
+        self._lab = lab
+        self._monitor = monitor_of(lab)
+        self._read = str(read)
+        self._write = str(write)
         self._type: Any = datatype
         self._listener: Listener | None = None
         self._is_on_request = False
@@ -219,7 +217,8 @@ class ActionBackend(CommandBackend[[], None]):
 
     def __init__(self, lab: Lab, tag: str) -> None:
         super().__init__(inspect.Signature([], return_annotation=None))
-        self._lab, self._tag = lab, tag
+        self._lab = lab
+        self._tag = tag
 
     def source(self, name: str) -> str:
         return f"labkeeper://{self._tag}"

@@ -29,16 +29,14 @@ class MeasuredBackend(TagBackend[Any]):
         self._is_unread = False
 
     def store(self, measured: Reading | None) -> None:
-        self._measured, self._is_unread = measured, measured is not None
+        self._measured = measured
+        self._is_unread = measured is not None
 
     async def connect(self, timeout: float) -> None:
-        if (
-            await find(self._lab, self._read, timeout, wrong_access="write")
-        ).is_array and self.datatype is float:
-            self.datatype, self._latest = (
-                np.ndarray,
-                ArrayBackend(self._lab, np.ndarray, self._read),
-            )
+        reading = await find(self._lab, self._read, timeout, wrong_access="write")
+        if reading.is_array and self.datatype is float:
+            self._latest = ArrayBackend(self._lab, np.ndarray, self._read)
+            self.datatype = np.ndarray
         await self._latest.connect(timeout)
 
     async def get_datakey(self, source: str) -> DataKey:

@@ -46,7 +46,8 @@ class Monitor:
         self._listeners[tag].remove(listener)
         if not any(self._listeners.values()):
             self._stop()
-            self._listeners, self._latest = {}, {}
+            self._listeners = {}
+            self._latest = {}
 
     async def wait_for_sample(self, tag: str, is_new: Callable[[datetime], bool]) -> None:
         """Waits until all listeners have received a good sample that is new enough."""

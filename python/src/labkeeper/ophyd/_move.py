@@ -16,7 +16,8 @@ REASON = "stopped by Bluesky"
 _PENDING = ("committed", "dispatched")
 # After these outcomes, the device may still be moving.
 _UNVERIFIED = ("verify_failed", "unknown")
-_NO_RAMP, _UNKNOWN_COMMAND = "LAB3026", "LAB3014"
+_NO_RAMP = "LAB3026"
+_UNKNOWN_COMMAND = "LAB3014"
 # How long a setpoint that cannot be stopped may take to arrive instead. It is the default verify
 # timeout.
 _ARRIVAL_S = 2.0
@@ -32,7 +33,8 @@ class Interruption:
     """
 
     def __init__(self) -> None:
-        self._plan, self.is_paused = asyncio.current_task(), False
+        self._plan = asyncio.current_task()
+        self.is_paused = False
         self._outcome: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
 
     def expect_pause(self) -> None:
@@ -57,7 +59,8 @@ class Interruption:
 
 class Move:
     def __init__(self, lab: Lab, tag: str, value: Value, previous: Move | None) -> None:
-        self._lab, self._tag = lab, tag
+        self._lab = lab
+        self._tag = tag
         # The commit is a task of its own, so that `stop` learns the command's id even if `wait` has
         # timed out or was cancelled.
         self._commit: asyncio.Task[Outcome] = asyncio.create_task(self._send(value, previous))

@@ -42,7 +42,10 @@ class CommandWidget(QWidget):
     ) -> None:
         feed, parent = feed_and_parent(feed, parent)
         super().__init__(parent)
-        self._feed, self._tag, self._reason, self._confirm = feed, "", reason, confirm
+        self._feed = feed
+        self._tag = ""
+        self._reason = reason
+        self._confirm = confirm
         # Counts the sent commands, so that a late response to an earlier one is ignored.
         self._sequence = 0
         # The state of the command in progress; empty if there is none.
@@ -55,7 +58,8 @@ class CommandWidget(QWidget):
         # An explicit minimum keeps a long message from widening the whole screen.
         self.status.setMinimumWidth(self.fontMetrics().horizontalAdvance("(disconnected)"))
         self._is_status_below = False
-        self._controls, self._grid = QHBoxLayout(), QGridLayout(self)
+        self._controls = QHBoxLayout()
+        self._grid = QGridLayout(self)
         self._grid.setContentsMargins(0, 0, 0, 0)
         self._grid.setVerticalSpacing(2)
         self._controls.setSpacing(6)
@@ -122,29 +126,33 @@ class CommandWidget(QWidget):
         tag = str(tag)  # A tag object has no truth value.
         self._feed._resubscribe(self._tag, tag, self._show)
         self._abandon_command()
-        self._tag, self._error, self._revision_min = tag, None, 0
+        self._tag = tag
+        self._error = None
+        self._revision_min = 0
         self.setAccessibleName(tag)
         self._show()
 
     def _show(self, _tag: str = "") -> None:
-        reading, problem = self._feed.reading(self._tag), self._feed.problem(self._tag)
+        reading = self._feed.reading(self._tag)
+        problem = self._feed.problem(self._tag)
         if reading is not None and reading.access == "write" and not self._feed.trouble:
             problem = ""  # A write-only tag has no quality.
         self._show_control(reading)
-        text, colour, tip = "", GREY, reading.why if reading is not None else ""
+        text = ""
+        colour = GREY
+        tip = reading.why if reading is not None else ""
         if self._error:
             message = self._error.message if isinstance(self._error, LabError) else str(self._error)
-            text, colour, tip = (
-                message.removeprefix(f"{self._tag}: ").replace(
-                    self._tag, self._tag.rpartition("/")[2]
-                ),
-                RED,
-                str(self._error),
+            text = message.removeprefix(f"{self._tag}: ").replace(
+                self._tag, self._tag.rpartition("/")[2]
             )
+            colour = RED
+            tip = str(self._error)
         elif hint := self._hint():
             text = hint
         elif self._progress:
-            text, colour = self._progress, ""
+            text = self._progress
+            colour = ""
         elif reading is not None and not problem:
             if self._is_behind(reading):
                 return
@@ -196,7 +204,10 @@ class CommandWidget(QWidget):
         if (reading := self._reading_or_error()) is None:
             return
         self._abandon_command()
-        sequence, lab, tag, confirm = self._sequence, self._feed.lab, self._tag, self._confirm
+        sequence = self._sequence
+        lab = self._feed.lab
+        tag = self._tag
+        confirm = self._confirm
 
         def select_or_commit() -> Selection | Outcome | None:
             selection = lab._execute(select_if_required(lab._session, tag, value))

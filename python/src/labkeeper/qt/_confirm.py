@@ -41,20 +41,18 @@ class ConfirmDialog(QDialog):
         self, feed: Feed, question: str, selection: Selection | None, parent: QWidget
     ) -> None:
         super().__init__(parent)
-        self._feed, self._selection = feed, selection
+        self._feed = feed
+        self._selection = selection
         self._countersigner = ""
         self._failure: Exception | None = None
-        self.question, self.status, self.countersign_status = (
-            MessageLabel(),
-            MessageLabel(),
-            MessageLabel(),
-        )
-        self.name, self.password, self.countersign_button = (
-            QLineEdit(),
-            QLineEdit(),
-            QPushButton("Countersign"),
-        )
-        self.confirm_button, self.cancel_button = QPushButton("Confirm"), QPushButton("Cancel")
+        self.question = MessageLabel()
+        self.status = MessageLabel()
+        self.countersign_status = MessageLabel()
+        self.name = QLineEdit()
+        self.password = QLineEdit()
+        self.countersign_button = QPushButton("Countersign")
+        self.confirm_button = QPushButton("Confirm")
+        self.cancel_button = QPushButton("Cancel")
         self.setWindowTitle("Confirm the command")
         self.question.say(question)
         self.status.setWordWrap(True)
@@ -129,12 +127,10 @@ class ConfirmDialog(QDialog):
         self.confirm_button.setEnabled(is_approved and not self._feed.trouble and not self._failure)
 
     def _countersign(self) -> None:
-        lab, selection, name, password = (
-            self._feed.lab,
-            self._selection,
-            self.name.text().strip(),
-            self.password.text(),
-        )
+        lab = self._feed.lab
+        selection = self._selection
+        name = self.name.text().strip()
+        password = self.password.text()
         assert selection is not None
         self.password.clear()
         self.countersign_button.setEnabled(False)
@@ -149,7 +145,8 @@ class ConfirmDialog(QDialog):
             self.countersign_status.complain(result)
 
     def _closed(self, is_confirmed: int) -> None:
-        lab, selection = self._feed.lab, self._selection
+        lab = self._feed.lab
+        selection = self._selection
         if selection and not is_confirmed:
             # If this fails, the selection expires.
             self._feed.do(

@@ -11,7 +11,9 @@ from ..errors import LabError
 from ..types import Reading, Value, _format_number
 
 # These colours are legible on light and dark backgrounds.
-GREY, RED, GREEN = "#808080", "#d93a3a", "#1f8f4e"
+GREY = "#808080"
+RED = "#d93a3a"
+GREEN = "#1f8f4e"
 
 
 class MessageLabel(QLabel):
@@ -32,7 +34,9 @@ class MessageLabel(QLabel):
         Examples:
             >>> ValueLabel(feed).say("calibrating", "grey")
         """
-        (old_text, old_colour, old_tip), self._shown = self._shown, (text, colour, tip)
+        old_text, old_colour, old_tip = self._shown
+        self._shown = (text, colour, tip)
+
         if text != old_text:
             self.setText(text)
         if colour != old_colour:

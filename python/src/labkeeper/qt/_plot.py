@@ -47,7 +47,8 @@ class Plot(QWidget):
         for axis in axes.values():
             axis.setTextPen(self.palette().text().color())
             axis.enableAutoSIPrefix(False)
-        self.legend, self.status = QLabel(), MessageLabel()
+        self.legend = QLabel()
+        self.status = MessageLabel()
         self.legend.setTextFormat(Qt.TextFormat.RichText)
         self.legend.setWordWrap(True)
         self.legend.linkActivated.connect(self._toggle)
@@ -93,7 +94,8 @@ class Plot(QWidget):
         entries = []
         for tag, curve in self._curves.items():
             notes = (self._note(tag), OMITTED_NOTE if tag in omitted else "")
-            name, note = tag.removeprefix(f"{shared}/"), ", ".join(filter(None, notes))
+            name = tag.removeprefix(f"{shared}/")
+            note = ", ".join(filter(None, notes))
             text = html.escape(f"{name} ({note})" if note else name)
             colour = pyqtgraph.mkPen(curve.opts["pen"]).color().name()
             style = (
@@ -127,7 +129,8 @@ def log_ticks(low: float, high: float) -> list[float]:
     of ten.
     """
     # Zooming out can exceed the range of a float.
-    low, high = max(low, -300), min(high, 300)
+    low = max(low, -300)
+    high = min(high, 300)
     if high - low < 1e-9:
         return []
     if high - low < 1:

@@ -13,7 +13,8 @@ from ._plot import ValueAxis
 
 # The cell of the first added axis in the layout of a `PlotItem`. Its own right axis is in the
 # column before it.
-_ROW, _FIRST_COLUMN = 2, 3
+_ROW = 2
+_FIRST_COLUMN = 3
 
 
 class UnitAxes:
@@ -32,7 +33,8 @@ class UnitAxes:
         if (units, log) == (self._units, self._log):
             return
         self._remove_added_axes()
-        self._units, self._log = units, log
+        self._units = units
+        self._log = log
         left = self._item.getAxis("left")
         left.showLabel(False)
         for number, unit in enumerate(dict.fromkeys(units.values())):
@@ -52,7 +54,8 @@ class UnitAxes:
         self._align()
 
     def _add_axis(self, unit: str, curves: list[Any], left: Any) -> Any:
-        axis, view = ValueAxis("right"), pyqtgraph.ViewBox(enableMenu=False)
+        axis = ValueAxis("right")
+        view = pyqtgraph.ViewBox(enableMenu=False)
         axis.setTextPen(left.textPen())
         axis.enableAutoSIPrefix(False)
         self._item.layout.addItem(axis, _ROW, _FIRST_COLUMN + len(self._views))
@@ -79,7 +82,8 @@ class UnitAxes:
             self._item.layout.removeItem(self.by_unit[unit])
             for item in (view, self.by_unit[unit]):
                 self._item.scene().removeItem(item)
-        self._views, self.by_unit = {}, {}
+        self._views = {}
+        self.by_unit = {}
 
     def _align(self) -> None:
         own = self._item.getViewBox()

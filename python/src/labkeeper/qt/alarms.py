@@ -56,14 +56,13 @@ class AlarmList(QWidget):
     ) -> None:
         feed, parent = feed_and_parent(feed, parent)
         super().__init__(parent)
-        self._feed, self._prefix = feed, prefix
+        self._feed = feed
+        self._prefix = prefix
         self.alarms: list[Alarm] = []
-        self.table, self.comment, self.button, self.status = (
-            QTreeWidget(),
-            QLineEdit(),
-            QPushButton("Acknowledge"),
-            MessageLabel(),
-        )
+        self.table = QTreeWidget()
+        self.comment = QLineEdit()
+        self.button = QPushButton("Acknowledge")
+        self.status = MessageLabel()
         self.table.setHeaderLabels(["Priority", "Alarm", "State", "Since", "Message", "What to do"])
         self.table.setRootIsDecorated(False)
         self.table.setUniformRowHeights(True)
@@ -127,7 +126,8 @@ class AlarmList(QWidget):
         """Refills the list. The selection follows its occurrence, so an operator never acknowledges
         an alarm that moved into its row.
         """
-        selected, scrolled = self._selected(), self.table.verticalScrollBar().value()
+        selected = self._selected()
+        scrolled = self.table.verticalScrollBar().value()
         self.table.clearSelection()
         self.table.clear()
         self.alarms = alarms
@@ -143,12 +143,14 @@ class AlarmList(QWidget):
         self.status.say("" if alarms else empty, GREY)
 
     def _acknowledge(self) -> None:
-        alarm, comment = self._selected(), self.comment.text()
+        alarm = self._selected()
+        comment = self.comment.text()
         if alarm:
             self._feed.do(self, lambda: alarm.acknowledge(comment), self._done)
 
     def _reset(self) -> None:
-        alarm, comment = self._selected(), self.comment.text()
+        alarm = self._selected()
+        comment = self.comment.text()
         if alarm:
             self._feed.do(self, lambda: alarm.reset(comment), self._done)
 

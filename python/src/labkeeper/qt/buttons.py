@@ -77,8 +77,10 @@ class Switch(_StateControl):
         confirm: bool = False,
     ) -> None:
         super().__init__(feed, reason, confirm, parent)
-        self._on_text, self._off_text = on_text, off_text
-        self.off_button, self.on_button = QPushButton(), QPushButton()
+        self._on_text = on_text
+        self._off_text = off_text
+        self.off_button = QPushButton()
+        self.on_button = QPushButton()
         pair = QWidget()
         row = QHBoxLayout(pair)
         row.setContentsMargins(0, 0, 0, 0)
@@ -156,7 +158,8 @@ class Choice(_StateControl):
     ) -> None:
         super().__init__(feed, reason, confirm, parent)
         self._labels: Mapping[int, str] = {}
-        self.button, self.menu = QPushButton(), QMenu(self)
+        self.button = QPushButton()
+        self.menu = QMenu(self)
         self.button.setMenu(self.menu)
         self.button.setAutoDefault(False)
         self.menu.triggered.connect(self._chosen)
@@ -228,7 +231,9 @@ class ActionButton(CommandWidget):
         confirm: bool = False,
     ) -> None:
         super().__init__(feed, reason, confirm, parent)
-        self._text, self.value, self.arguments = text, value, arguments
+        self._text = text
+        self.value = value
+        self.arguments = arguments
         self._last_state = ""
         self._clicked_at = -math.inf
         self.button = QPushButton()
@@ -245,7 +250,8 @@ class ActionButton(CommandWidget):
 
     def _run(self) -> None:
         # A fast action ends between the two clicks of a double click.
-        previous, self._clicked_at = self._clicked_at, time.monotonic()
+        previous = self._clicked_at
+        self._clicked_at = time.monotonic()
         if self._clicked_at - previous > QApplication.doubleClickInterval() / 1e3:
             self._last_state = ""
             self._send(self.value)
@@ -253,19 +259,22 @@ class ActionButton(CommandWidget):
     def _stop(self) -> None:
         if (command := self._running) is None:
             return
-        sequence, reason = self._sequence, self._reason
+        sequence = self._sequence
+        reason = self._reason
 
         def done(result: Outcome | Exception) -> None:
             if isinstance(result, Exception) and sequence == self._sequence and self._progress:
                 self._is_stopping = False
                 self._show_error(result)
 
-        self._is_stopping, self._error = True, None
+        self._is_stopping = True
+        self._error = None
         self._show_command(command)
         self._feed.do(self, lambda: command.cancel(reason), done)
 
     def _abandon_command(self) -> None:
-        self._running, self._is_stopping = None, False
+        self._running = None
+        self._is_stopping = False
         super()._abandon_command()
 
     def _show_command(self, command: Outcome) -> None:

@@ -18,7 +18,9 @@ POLL_EVERY_MS = 1_000
 # The lock is renewed every four seconds, so a loss is shown within that time. The remaining eight
 # seconds outlast two failovers.
 HOLD_S = 12
-TAKE, GIVE, ASK = "Take control", "Give control back", "Ask for control"
+TAKE = "Take control"
+GIVE = "Give control back"
+ASK = "Ask for control"
 _LOCK_HELD = "LAB3040"
 
 
@@ -49,11 +51,15 @@ class ControlButton(QWidget):
     ) -> None:
         feed, parent = feed_and_parent(feed, parent)
         super().__init__(parent)
-        self._feed, self._scope, self._reason = feed, "", reason
+        self._feed = feed
+        self._scope = ""
+        self._reason = reason
         self._control: Control | None = None
         self._exit_stack = exit_stack = ExitStack()
-        self._next_action, self._has_error = TAKE, False
-        self.button, self.status = QPushButton(TAKE), MessageLabel()
+        self._next_action = TAKE
+        self._has_error = False
+        self.button = QPushButton(TAKE)
+        self.status = MessageLabel()
         self.button.clicked.connect(self._clicked)
         self.status.setWordWrap(True)
         row = QHBoxLayout(self)
@@ -140,8 +146,6 @@ class ControlButton(QWidget):
 
 
 def _describe(holder: Holder) -> str:
-    reason, asked = (
-        holder.reason and f": {holder.reason}",
-        holder.asked_by and f" ({holder.asked_by} has asked for it)",
-    )
+    reason = holder.reason and f": {holder.reason}"
+    asked = holder.asked_by and f" ({holder.asked_by} has asked for it)"
     return f"{holder.name} has control{reason}{asked}"

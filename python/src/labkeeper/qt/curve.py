@@ -106,7 +106,9 @@ class Curve(Plot):
     def _set_tag(self, tag: str) -> None:
         tag = str(tag)  # A tag object has no truth value.
         self._feed._resubscribe(self._tag, tag, self._show)
-        self._tag, self._data, self._summary = tag, None, None
+        self._tag = tag
+        self._data = None
+        self._summary = None
         self._replace_curves([tag] if tag else [])
         self._show(tag)
 
@@ -167,17 +169,19 @@ class Curve(Plot):
             self._start_job()
 
     def _start_job(self) -> None:
-        measure, fetch = self._wants_measure, self._wants_array or self._wants_measure
+        measure = self._wants_measure
+        fetch = self._wants_array or self._wants_measure
         if self._is_busy or not self._tag or not (fetch or (self._wants_redraw and self._data)):
             return
-        self._is_busy, self._wants_array, self._wants_measure, self._wants_redraw = (
-            True,
-            False,
-            False,
-            False,
-        )
+        self._is_busy = True
+        self._wants_array = False
+        self._wants_measure = False
+        self._wants_redraw = False
         self._drawn_range = visible = self._visible_range()
-        lab, tag, log, known = self._feed.lab, self._tag, self._log, self._data
+        lab = self._feed.lab
+        tag = self._tag
+        log = self._log
+        known = self._data
 
         def job() -> tuple[_Data, Array, Array, bool]:
             data = _fetch(lab, tag, measure) if fetch or known is None else known
@@ -218,7 +222,8 @@ def _fetch(lab: Lab, tag: str, measure: bool) -> _Data:
     if axis.value is None or axis.to_numpy().shape != y.shape:
         # The x tag may be read only on request, or less often than the curve.
         axis = lab.measure(reading.x)
-    x, name = axis.to_numpy(), reading.x.rpartition("/")[2]
+    x = axis.to_numpy()
+    name = reading.x.rpartition("/")[2]
     if x.shape != y.shape:
         raise ValueError(f"{tag} has {y.size} values, but {reading.x} has {x.size}")
     return _Data(x, y, f"{name} ({axis.unit})" if axis.unit else name)
@@ -233,7 +238,8 @@ def reduce(x: Array, y: Array, visible: Range | None = None) -> tuple[Array, Arr
         if len(inside):
             # One more point on each side continues the line to the edge of the plot.
             part = slice(max(inside[0] - 1, 0), inside[-1] + 2)
-            x, y = x[part], y[part]
+            x = x[part]
+            y = y[part]
     if len(y) <= 2 * INTERVALS:
         return x.astype(float), y
     starts = np.linspace(0, len(y), INTERVALS, endpoint=False).astype(int)

@@ -73,16 +73,15 @@ class Feed(QObject):
         if (application := QCoreApplication.instance()) is None:
             raise RuntimeError("create the QApplication before the Feed")
         super().__init__(parent)
-        self.lab, self.trouble = lab, "connecting"
+        self.lab = lab
+        self.trouble = "connecting"
         self._reader = _Reader(lab, hz)
         self._latest: dict[str, Update | None] = {}
         self._subscribers: dict[str, list[_Subscriber]] = {}
         self._due: set[_Subscriber] = set()
         self._results: deque[tuple[QObject, Done, Future[Any]]] = deque()
-        self._operations, self._queries = (
-            ThreadPoolExecutor(1, "labkeeper operation"),
-            ThreadPoolExecutor(QUERIES_MAX, "labkeeper query"),
-        )
+        self._operations = ThreadPoolExecutor(1, "labkeeper operation")
+        self._queries = ThreadPoolExecutor(QUERIES_MAX, "labkeeper query")
         self._timer = QTimer(self)
         self._timer.timeout.connect(self._take)
         self._timer.start(TAKE_EVERY_MS)
@@ -297,7 +296,8 @@ class Feed(QObject):
                 done(future.exception() or future.result())
 
     def _show(self, updates: dict[str, Update | None], trouble: str) -> None:
-        has_changed, self.trouble = trouble != self.trouble, trouble
+        has_changed = trouble != self.trouble
+        self.trouble = trouble
         self._latest.update(
             (tag, update) for tag, update in updates.items() if tag in self._subscribers
         )
@@ -333,7 +333,8 @@ _feeds: WeakSet[Feed] = WeakSet()
 
 class _Subscriber:
     def __init__(self, tag: str, show: Any, hidden: bool) -> None:
-        self.tag, self.hidden = tag, hidden
+        self.tag = tag
+        self.hidden = hidden
         self.show: WeakMethod[Any] = WeakMethod(show)
 
 
@@ -356,7 +357,8 @@ class _Reader:
         current error text.
         """
         with self._lock:
-            updates, self._updates = self._updates, {}
+            updates = self._updates
+            self._updates = {}
             return updates, self._error or (
                 _NO_NODE if time.monotonic() > self._restart_deadline else ""
             )

@@ -56,11 +56,15 @@ class Lamp(QWidget):
     ) -> None:
         feed, parent = feed_and_parent(feed, parent)
         super().__init__(parent)
-        self._feed, self._tag, self._on_text, self._off_text = feed, "", on_text, off_text
+        self._feed = feed
+        self._tag = ""
+        self._on_text = on_text
+        self._off_text = off_text
         self._set_on_colour(on_colour)
         self._set_off_colour(off_colour)
         self.state: bool | None = None
-        self.light, self.label = QFrame(), MessageLabel()
+        self.light = QFrame()
+        self.label = MessageLabel()
         diameter = self.fontMetrics().height() // 2 * 2
         self.light.setFixedSize(diameter, diameter)
         row = QHBoxLayout(self)
@@ -83,10 +87,12 @@ class Lamp(QWidget):
         self._show(tag)
 
     def _show(self, tag: str) -> None:
-        reading, problem = self._feed.reading(tag), self._feed.problem(tag)
+        reading = self._feed.reading(tag)
+        problem = self._feed.problem(tag)
         value = reading.value if reading is not None else None
         if isinstance(value, str):
-            value, problem = None, "the tag is not a boolean or a number"
+            value = None
+            problem = "the tag is not a boolean or a number"
         text = (
             "" if value is None else state_name(reading, bool(value), self._on_text, self._off_text)
         )

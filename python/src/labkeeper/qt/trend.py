@@ -87,7 +87,9 @@ class Trend(Plot, QWidget):
         return self._unit_axes.by_unit
 
     def _set_span(self, span: Duration) -> None:
-        self._span_s, self._span, self._reload_at = seconds(span), str(span), 0.0
+        self._span_s = seconds(span)
+        self._span = str(span)
+        self._reload_at = 0.0
 
     def _set_tags(self, tags: str | Iterable[str]) -> None:
         """A string may name several tags, separated by spaces or commas."""
@@ -100,12 +102,14 @@ class Trend(Plot, QWidget):
         self.curves = self._replace_curves(names)
         self._history = {tag: np.empty((0, 2)) for tag in names}
         self._live = {tag: deque(maxlen=LIVE_MAX) for tag in names}
-        self._tags, self._reload_at = " ".join(names), 0.0
+        self._tags = " ".join(names)
+        self._reload_at = 0.0
         for tag in names:
             self._feed.subscribe(tag, self._add, hidden=True)
 
     def _add(self, tag: str) -> None:
-        reading, live = self._feed.reading(tag), self._live[tag]
+        reading = self._feed.reading(tag)
+        live = self._live[tag]
         if (
             reading is not None
             and reading.time
@@ -122,7 +126,9 @@ class Trend(Plot, QWidget):
     def _draw(self) -> None:
         if not self.isVisible() or not self.curves:
             return
-        lab, tags, span_s = self._feed.lab, list(self.curves), self._span_s
+        lab = self._feed.lab
+        tags = list(self.curves)
+        span_s = self._span_s
         if time.monotonic() >= self._reload_at:
             self._reload_at = math.inf
             self._feed.ask(

@@ -42,7 +42,8 @@ class ValueLabel(MessageLabel):
     ) -> None:
         feed, parent = feed_and_parent(feed, parent)
         super().__init__(parent)
-        self._feed, self._tag = feed, ""
+        self._feed = feed
+        self._tag = ""
         self._set_format(format)
         self._set_tag(tag)
 
@@ -107,7 +108,9 @@ class SetpointField(CommandWidget, QWidget):
     ) -> None:
         super().__init__(feed, reason, confirm, parent)
         self._sent_text = ""
-        self.edit, self._unit, self.stop_button = QLineEdit(), MessageLabel(), QPushButton("Stop")
+        self.edit = QLineEdit()
+        self._unit = MessageLabel()
+        self.stop_button = QPushButton("Stop")
         self.edit.setFixedWidth(self.fontMetrics().horizontalAdvance("0" * 11))
         self._unit.setMinimumWidth(self.fontMetrics().horizontalAdvance("0" * 6))
         self.edit.textEdited.connect(self._typed)
@@ -176,7 +179,8 @@ class SetpointField(CommandWidget, QWidget):
         self._send(value)
 
     def _stop(self) -> None:
-        ramp, reason = self._feed.lab.ramp(self._tag), self._reason
+        ramp = self._feed.lab.ramp(self._tag)
+        reason = self._reason
         self._feed.do(self, lambda: ramp.stop(reason), self._stopped)
 
     def _stopped(self, result: Outcome | Exception) -> None:

@@ -28,10 +28,8 @@ def free_port() -> int:
     the same UDP port reserves it.
     """
     while True:
-        port, reservation = (
-            random.SystemRandom().randrange(10_000, 20_000),
-            socket.socket(type=socket.SOCK_DGRAM),
-        )
+        port = random.SystemRandom().randrange(10_000, 20_000)
+        reservation = socket.socket(type=socket.SOCK_DGRAM)
         try:
             reservation.bind(("127.0.0.1", port))
             socket.create_server(("127.0.0.1", port)).close()
@@ -108,7 +106,10 @@ class Process:
     def __init__(
         self, program: str, directory: Path, env: Mapping[str, str], port: int | None = None
     ) -> None:
-        self.program, self.dir, self.env, self.port = program, directory, env, port or free_port()
+        self.program = program
+        self.dir = directory
+        self.env = env
+        self.port = port or free_port()
         self.endpoint = f"127.0.0.1:{self.port}"
         self.arguments: list[object] = []
         self.process: subprocess.Popen[bytes] | None = None
@@ -129,10 +130,8 @@ class Process:
             >>> node.start()
         """
         with (self.dir / "log").open("ab") as log:
-            command, group = (
-                [self.program, *map(str, self.arguments)],
-                _group_leader(os.getpid()).pid,
-            )
+            command = [self.program, *map(str, self.arguments)]
+            group = _group_leader(os.getpid()).pid
             process = subprocess.Popen(
                 command,
                 env=self.env,
@@ -141,7 +140,8 @@ class Process:
                 stderr=log,
                 process_group=group,
             )
-        self.process, self._is_frozen = process, False
+        self.process = process
+        self._is_frozen = False
         until(
             lambda: process.poll() is not None or is_listening(self.port),
             f"{self.dir.name} listens",
@@ -206,7 +206,9 @@ class Node(Process):
         proxy_for: Callable[[Node], str] | None,
     ) -> None:
         super().__init__(program, directory, env)
-        self.name, self.http_port, self.data = directory.name, free_port(), directory / "data"
+        self.name = directory.name
+        self.http_port = free_port()
+        self.data = directory / "data"
         self.advertised = proxy_for(self) if proxy_for else self.endpoint
         self.arguments = ["node", "--config", directory / "node.toml"]
         (directory / "node.toml").write_text(
@@ -239,13 +241,11 @@ class Cluster:
         proxy_for: Callable[[Node], str] | None = None,
         closed: bool = False,
     ) -> None:
-        self.program, self.dir, self.text, self.closed, self._simulate = (
-            program,
-            directory,
-            text,
-            closed,
-            simulate,
-        )
+        self.program = program
+        self.dir = directory
+        self.text = text
+        self.closed = closed
+        self._simulate = simulate
         self.env = {
             name: value for name, value in os.environ.items() if not name.startswith("LABKEEPER_")
         }
@@ -272,7 +272,8 @@ class Cluster:
 
     def _start(self) -> None:
         if self._simulate:
-            file, writes = self.plant.dir / "site.toml", self.plant.dir / "writes.jsonl"
+            file = self.plant.dir / "site.toml"
+            writes = self.plant.dir / "writes.jsonl"
             file.write_text(self.text, "utf-8")
             self.plant.arguments = [
                 "sim",

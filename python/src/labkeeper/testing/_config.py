@@ -57,7 +57,8 @@ def simulate(
             "version"
         )
     site = copy.deepcopy({key: value for key, value in original.items() if key in _KEPT})
-    result, addresses = Simulation(site), dict[str, str]()
+    result = Simulation(site)
+    addresses = dict[str, str]()
 
     def local(address: str) -> str:
         """Devices that share an address also share its replacement."""
@@ -89,11 +90,9 @@ def simulate(
                 device |= python_keys(name, keys)
             except NotSimulated as reason:
                 # With a driver host as its link, the node does not start the driver's code.
-                device["link"], result.unsimulated[name], fence = (
-                    f"host://{new_address()}",
-                    str(reason),
-                    None,
-                )
+                device["link"] = f"host://{new_address()}"
+                result.unsimulated[name] = str(reason)
+                fence = None
         elif keys["driver"] in _SIMULATED | _NOT_SIMULATED.keys():
             # Two segments can have one private address for two instruments, but not one gate.
             has_gate = isinstance(fence, dict) and "gate" in fence

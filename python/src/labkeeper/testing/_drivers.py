@@ -25,13 +25,16 @@ class Drivers:
     def __init__(
         self, directory: Path, folders: Iterable[Path], settings: Mapping[str, Table]
     ) -> None:
-        self.directory, self._folders, self._settings = directory, list(folders), settings
+        self.directory = directory
+        self._folders = list(folders)
+        self._settings = settings
         self.twins: dict[str, TwinServer] = {}
         self._shared: dict[str, TwinServer] = {}
 
     def connect(self, name: str, device: Table) -> Table:
         """Starts the device's twin, and returns the keys that connect the driver to it."""
-        link, settings = device["link"], self._settings.get(name)
+        link = device["link"]
+        settings = self._settings.get(name)
         # A twin replaces the instrument and its adapter, whichever address leads to them.
         is_tcp = link.startswith(("tcp://", "visa://", "serial://"))
         if link != "none" and not is_tcp and settings is None:

@@ -85,11 +85,9 @@ class Site(Cluster):
                 f"nodes={nodes}: a test site has 1 to 5 nodes, and needs 3 to survive the loss of "
                 "one"
             )
-        program, directory, file = (
-            find_program(),
-            Path(directory).absolute(),
-            Path(file or DEMO).absolute(),
-        )
+        program = find_program()
+        directory = Path(directory).absolute()
+        file = Path(file or DEMO).absolute()
         self._original = _read(program, file)
         if unknown := (settings or {}).keys() - self._original.get("devices", {}).keys():
             raise ValueError(f"settings: {file} has no device {min(unknown)}")
@@ -320,7 +318,8 @@ class Site(Cluster):
 
     def _start(self) -> None:
         simulation = _config.simulate(self._original, self._new_address, self._drivers.connect)
-        self.text, self.unsimulated = _config.to_toml(simulation.site), simulation.unsimulated
+        self.text = _config.to_toml(simulation.site)
+        self.unsimulated = simulation.unsimulated
         for name, reason in self.unsimulated.items():
             warnings.warn(
                 f"{name} is not simulated, so its tags are bad: {reason}",

@@ -24,7 +24,8 @@ from ..bench import Bench, Crashed
 # reaches the process.
 GIL_HELD_MAX_S = 1.0
 # The defaults of site.toml for a device's polling interval and for the timeout of a readback.
-POLL_S, VERIFY_S = 0.5, 2.0
+POLL_S = 0.5
+VERIFY_S = 2.0
 
 
 class CheckFailed(Exception):
@@ -50,7 +51,8 @@ def watch(bench: Bench, count: int | None) -> None:
     """Prints all tags twice per second. On a terminal, the table is updated in place. A tag with
     `poll=None` is read only once.
     """
-    names, texts = _readable(bench), dict[str, str]()
+    names = _readable(bench)
+    texts = dict[str, str]()
     for refresh in itertools.islice(itertools.count(), count):
         time.sleep(POLL_S if refresh else 0)
         rows = []
@@ -77,10 +79,10 @@ def _check_open(bench: Bench) -> str:
 
 def _check_getter(bench: Bench, name: str) -> str:
     bench.open()
-    allowed, began = (
-        min(bench.timeout, seconds(members(bench.cls)[name].keys.get("poll") or bench.timeout)),
-        time.monotonic(),
+    allowed = min(
+        bench.timeout, seconds(members(bench.cls)[name].keys.get("poll") or bench.timeout)
     )
+    began = time.monotonic()
     text = _formatted(bench, name)
     if (took := time.monotonic() - began) > allowed:
         raise CheckFailed(f"it took {took:.2f} s of {allowed:g} s; raise its poll or the timeout")
@@ -90,7 +92,8 @@ def _check_getter(bench: Bench, name: str) -> str:
 def _check_x(bench: Bench, name: str, x: str) -> str:
     if any(getattr(members(bench.cls).get(each), "element", None) is None for each in (name, x)):
         raise CheckFailed(f"{name} and its x, {x}, must both be array tags of the class")
-    rows, x_values = bench.read(name), bench.read(x)
+    rows = bench.read(name)
+    x_values = bench.read(x)
     if rows is None or x_values is None:
         return "no value to compare"
     while len(rows) and hasattr(rows[0], "__len__"):
@@ -104,7 +107,8 @@ def _check_setter(bench: Bench, name: str) -> str:
     """Checks a setter. A twin is set to another value and back. A real instrument is only set to
     its current value.
     """
-    keys, kind = tags(bench.cls)[name], members(bench.cls)[name].kind
+    keys = tags(bench.cls)[name]
+    kind = members(bench.cls)[name].kind
     values = [current := bench.read(name)]
     if current is None:
         raise CheckFailed("it has no value that could be written back")

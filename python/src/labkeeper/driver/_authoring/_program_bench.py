@@ -36,7 +36,8 @@ T = TypeVar("T")
 
 # The polling interval of `until` starts at a second, and grows with the wait. A wait of a month
 # takes 1,100 polls, and is accurate to 1 %.
-_POLL_MIN_S, _POLL_GROWTH = 1.0, 1.01
+_POLL_MIN_S = 1.0
+_POLL_GROWTH = 1.01
 # A resumed run may repeat one sleep of less than a second, and wait a second to assign a kept tag.
 _SLACK_S = 2.0
 # A control loop may send millions of commands outside `once`. Its replay already fails after the
@@ -100,7 +101,8 @@ class _Trial:
     def __init__(
         self, scenario: _Scenario, is_killed: Callable[[list[str]], bool] = lambda _: False
     ) -> None:
-        self.scenario, self._is_killed = scenario, is_killed
+        self.scenario = scenario
+        self._is_killed = is_killed
         self.site = SimulatedSite(Simulation(scenario.tags))
         self.kill_points: list[str] = []
         self.poll_intervals: dict[int, float] = {}
@@ -209,10 +211,8 @@ class _Trial:
         end = max(simulation.time + duration, math.nextafter(simulation.time, math.inf))
         if self._stop_at <= end and len(simulation.writes) >= self.scenario.writes_before_stop:
             self.writes_before_stop = len(simulation.writes)
-            end, self._stop_at = (
-                max(simulation.time, self._stop_at) if until_stop else end,
-                math.inf,
-            )
+            end = max(simulation.time, self._stop_at) if until_stop else end
+            self._stop_at = math.inf
             self.site.set_own_tag("running", False)
             self.deliver_setpoint(f"{DEVICE}/running")
         simulation.time = end
@@ -278,12 +278,14 @@ class _SimulatedLab(ProgramLab):
 
     def __init__(self, trial: _Trial) -> None:
         super().__init__("bench:1", actor="bench", token="")
-        self._trial, self._is_dead, self._sleep, self._command = trial, False, "", ""
-        simulation, clock = trial.site.simulation, self._session.nodes.clock
-        clock.monotonic, clock.wall = (
-            lambda: simulation.time,
-            lambda: START_UNIX_S + simulation.time,
-        )
+        self._trial = trial
+        self._is_dead = False
+        self._sleep = ""
+        self._command = ""
+        simulation = trial.site.simulation
+        clock = self._session.nodes.clock
+        clock.monotonic = lambda: simulation.time
+        clock.wall = lambda: START_UNIX_S + simulation.time
 
     def _check_alive(self, kill_point: str = "") -> None:
         self._is_dead = self._is_dead or (bool(kill_point) and not self._trial.passes(kill_point))
@@ -292,14 +294,17 @@ class _SimulatedLab(ProgramLab):
 
     def _pause(self, seconds: float) -> None:
         self._check_alive()
-        sleep, self._sleep = self._sleep, ""
+        sleep = self._sleep
+        self._sleep = ""
         self._trial.advance(seconds / 2 if sleep else seconds, until_stop=True)
         self._check_alive(sleep and f"in the middle of {sleep}")
 
     def _pause_between_polls(self, seconds_max: float) -> None:
+        simulation = self._trial.site.simulation
+        intervals = self._trial.poll_intervals
+
         # The polls are at fixed times after the last write, so that they are the same in a resumed
         # run.
-        simulation, intervals = self._trial.site.simulation, self._trial.poll_intervals
         elapsed = max(
             simulation.time - (simulation.writes[-1].time if simulation.writes else 0), _POLL_MIN_S
         )
@@ -319,7 +324,8 @@ class _SimulatedLab(ProgramLab):
         return poll
 
     def _hold_timer(self, lasting_s: float, tag: str) -> HoldTimer:
-        holds, write = self._trial.holds, len(self._trial.site.simulation.writes)
+        holds = self._trial.holds
+        write = len(self._trial.site.simulation.writes)
         holds[write] = max(lasting_s, holds.get(write, 0))
         # The simulated polls are far apart, which must not count as a stalled process.
         return HoldTimer(lasting_s, stall_max_s=math.inf)
@@ -332,13 +338,15 @@ class _SimulatedLab(ProgramLab):
         stream: list[bytes] = []
         try:
             while True:
-                step, result = plan.send(result), None
+                step = plan.send(result)
+                result = None
                 if isinstance(step, OpenStream):
                     stream = self._request(step)[0]
                 elif isinstance(step, Call):
                     result = self._request(step)
                 elif isinstance(step, ReadStream):
-                    result, stream = stream, []
+                    result = stream
+                    stream = []
                 elif isinstance(step, Sleep):
                     self._pause(step.seconds)
         except StopIteration as end:
@@ -385,7 +393,9 @@ class _SimulatedLab(ProgramLab):
                 f"{json.loads(request.step.result)} outside once()" if is_command else ""
             )
         elif method in ("SetSetpoint", "RunAction") and self._command:
-            before, after, self._command = f"before {self._command}", f"after {self._command}", ""
+            before = f"before {self._command}"
+            after = f"after {self._command}"
+            self._command = ""
         self._check_alive(before)
         response = getattr(self._trial.site, method)(request)
         if method == "SetSetpoint" and request.tag.startswith(f"{DEVICE}/"):

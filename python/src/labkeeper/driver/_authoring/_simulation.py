@@ -78,7 +78,8 @@ class Simulation:
             >>> current(Simulation({"furnace/psu-1/voltage": 10}))
             0.2
         """
-        model, write = self._tags.get(tag), self._latest.get(tag)
+        model = self._tags.get(tag)
+        write = self._latest.get(tag)
         if callable(model):
             return model(self)
         if write is None and model is not None:
@@ -233,7 +234,8 @@ class SimulatedSite:
     def GetRun(self, request: Message) -> Message:
         if self.run is None:
             return pb.GetRunResponse()
-        first, count = getattr(request, "from"), len(self.run.steps)
+        first = getattr(request, "from")
+        count = len(self.run.steps)
         fields = {field.name: value for field, value in self.run.ListFields()}
         fields["steps"] = self.run.steps[first : first + (request.limit or count)]
         return pb.GetRunResponse(run=fields, step_count=count, feature_level=LEVEL_WITH_OUTPUTS)
@@ -284,7 +286,9 @@ class SimulatedSite:
             self.run = pb.ProgramRun(
                 id=request.run, code=request.code, started_unix_ns=self.now_ns()
             )
-        run, step, now = self.run, request.step, self.now_ns()
+        run = self.run
+        step = request.step
+        now = self.now_ns()
         run.attempt = request.attempt
         if request.HasField("step") and not run.HasField("end"):
             is_new = step.number == len(run.steps)
@@ -312,7 +316,8 @@ def _from_row(column: Message, first: int) -> Message:
 
     rest = pb.RunColumn()
     rest.CopyFrom(column)
-    rest.lengths[:], rest.data = column.lengths[first:], column.data[skipped:]
+    rest.lengths[:] = column.lengths[first:]
+    rest.data = column.data[skipped:]
     return rest
 
 

@@ -122,7 +122,8 @@ def _converter(hint: Any) -> Converter | None:
     """Returns the function that converts a JSON value to this type, or `None` for an unsupported
     type.
     """
-    origin, inner = typing.get_origin(hint) or hint, typing.get_args(hint)
+    origin = typing.get_origin(hint) or hint
+    inner = typing.get_args(hint)
     if hint in (Any, object):
         return lambda value: value
     if hint in (bool, str, type(None)):

@@ -32,7 +32,8 @@ def element_of(hint: object) -> str | None:
     """Returns the element type of an array annotation, "" if the annotation leaves it open, and
     None if it is not an array.
     """
-    origin, arguments = typing.get_origin(hint) or hint, typing.get_args(hint)
+    origin = typing.get_origin(hint) or hint
+    arguments = typing.get_args(hint)
     if origin in (list, Sequence) and arguments:
         return {float: "f64", int: "i64"}.get(arguments[0]) or element_of(arguments[0]) or None
     if not str(getattr(origin, "__module__", "")).startswith("numpy") or getattr(
@@ -134,11 +135,9 @@ def _from_lists(value: Any, element: str) -> tuple[str, list[int], bytes]:
 
 def from_parts(parts: Sequence[Any], *, as_lists: bool) -> Any:
     """Joins `ArrayPart` messages into a NumPy array, or into nested lists."""
-    element, shape, data = (
-        parts[0].element,
-        list(parts[0].shape),
-        bytearray().join(part.data for part in parts),
-    )
+    element = parts[0].element
+    shape = list(parts[0].shape)
+    data = bytearray().join(part.data for part in parts)
     if not as_lists:
         return to_numpy(element, shape, data)
     view: Any = memoryview(data)
@@ -149,9 +148,12 @@ def describe(value: Any) -> str:
     """Returns the shape and the range of an array from `from_parts`."""
     if isinstance(value, list):
         _, shape, data = _from_lists(value, "f64")
-        kind, numbers = "list", array.array("d", data)
-        low, high = min(numbers, default=0), max(numbers, default=0)
+        kind = "list"
+        numbers = array.array("d", data)
+        low = min(numbers, default=0)
+        high = max(numbers, default=0)
     else:
-        kind, shape = value.dtype.name, list(value.shape)
+        kind = value.dtype.name
+        shape = list(value.shape)
         low, high = (value.min(), value.max()) if value.size else (0, 0)
     return f"{kind}[{'x'.join(map(str, shape))}] from {low:g} to {high:g}"

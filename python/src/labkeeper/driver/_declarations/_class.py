@@ -77,7 +77,8 @@ class Member:
     def __init__(self, kind: type, keys: dict[str, Any], doc: str | None = None) -> None:
         self._enum = kind if _is_enum(kind) else None
         if self._enum:
-            kind, keys = int, {"labels": {int(code): code.name for code in self._enum}, **keys}
+            kind = int
+            keys = {"labels": {int(code): code.name for code in self._enum}, **keys}
         if kind not in TYPES:
             raise TypeError(f"a tag is a bool, an int, a float, a str or an IntEnum, not {kind!r}")
         self.name = ""
@@ -183,7 +184,8 @@ class Tag(Member, Generic[T]):
 
     def __init__(self, getter: Callable[[Any], T], keys: dict[str, Any]) -> None:
         hint = _without_none(typing.get_type_hints(getter).get("return"))
-        self.element, self.is_list = element_of(hint), typing.get_origin(hint) in (list, Sequence)
+        self.element = element_of(hint)
+        self.is_list = typing.get_origin(hint) in (list, Sequence)
         super().__init__(
             _annotated_type(getter, "return") if self.element is None else str, keys, getter.__doc__
         )
@@ -296,7 +298,8 @@ def _add_setter_tags(cls: type[Driver], name: str) -> None:
         (done, f"Whether no setter of {name} is running"),
         (progress, f"The progress of the setter of {name}"),
     ):
-        member, added = Tag[Any](getter, {"description": description}), f"{name}_{getter.__name__}"
+        member = Tag[Any](getter, {"description": description})
+        added = f"{name}_{getter.__name__}"
         if not hasattr(cls, added):
             member.__set_name__(cls, added)
             setattr(cls, added, member)

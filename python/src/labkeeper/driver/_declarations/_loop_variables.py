@@ -47,7 +47,8 @@ def _outer_variables(function: object) -> dict[str, object]:
     if not inspect.isfunction(function):
         return {}
 
-    code, module = function.__code__, function.__globals__
+    code = function.__code__
+    module = function.__globals__
     variables = {name: module[name] for name in _global_names(code) if name in module}
     for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
         with contextlib.suppress(ValueError):  # The variable has no value yet.

@@ -48,7 +48,8 @@ def signature(method: Callable[..., object]) -> list[dict[str, Any]]:
 
 def _type_keys(hint: Any, ignores_none: bool) -> dict[str, Any]:
     """Returns the keys `type`, `unit` and `choices`."""
-    origin, inner = typing.get_origin(hint), typing.get_args(hint)
+    origin = typing.get_origin(hint)
+    inner = typing.get_args(hint)
 
     if origin is Annotated:
         units = [{"unit": shortened(unit)} for unit in inner[1:] if isinstance(unit, str)]

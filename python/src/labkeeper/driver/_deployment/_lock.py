@@ -105,7 +105,8 @@ def _targets(wheels: Path | None, platforms: Sequence[str]) -> list[list[str]]:
 def _write_lock(
     code: Code, wanted: list[str], wheels: Path | None, platforms: Sequence[str], *, upgrade: bool
 ) -> None:
-    header, old = HEADER + json.dumps(wanted), read(code.folder)
+    header = HEADER + json.dumps(wanted)
+    old = read(code.folder)
     is_current = (
         old.splitlines()[0] == header
         if old.startswith(HEADER)
@@ -124,7 +125,8 @@ def _write_lock(
         )
     echo(f"locking {', '.join(wanted) or 'no dependencies'}", flush=True)
     with tempfile.TemporaryDirectory() as scratch:
-        source, target = Path(scratch, "requirements.in"), Path(scratch, LOCK)
+        source = Path(scratch, "requirements.in")
+        target = Path(scratch, LOCK)
         source.write_text("\n".join(wanted), "utf-8")
         # uv keeps the versions that it finds here.
         target.write_text("" if upgrade else old, "utf-8")

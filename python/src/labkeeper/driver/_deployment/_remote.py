@@ -185,8 +185,10 @@ def write_archive(archive: Path, code: Code, wheels: Path | None) -> None:
     )
     with tarfile.open(archive, "w:gz", compresslevel=1) as packed:
         for name, file in files.items():
-            content, entry = file.read_bytes(), tarfile.TarInfo(name)
-            entry.size, entry.mode = len(content), 0o755 if os.access(file, os.X_OK) else 0o644
+            content = file.read_bytes()
+            entry = tarfile.TarInfo(name)
+            entry.size = len(content)
+            entry.mode = 0o755 if os.access(file, os.X_OK) else 0o644
             packed.addfile(entry, io.BytesIO(content))
 
 

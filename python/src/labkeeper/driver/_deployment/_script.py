@@ -75,11 +75,9 @@ def _imported_names(file: Path) -> set[str]:
 
 class Script(Code):
     def __init__(self, file: Path) -> None:
-        self.folder, self.module, self.title = (
-            file.parent.resolve(),
-            file.stem,
-            f"{file.stem} 0.1.0",
-        )
+        self.folder = file.parent.resolve()
+        self.module = file.stem
+        self.title = f"{file.stem} 0.1.0"
         if not re.fullmatch(r"[A-Za-z][A-Za-z0-9_]*\.py", file.name):
             raise ConfigError(
                 f"{file} cannot be imported; name it with letters, digits and underscores, like "
@@ -103,7 +101,10 @@ class Script(Code):
         """Returns the files of the modules in this folder that the driver needs, and the names of
         the other modules that they import.
         """
-        files, others, seen, pending = set[str](), set[str](), set[str](), {self.module}
+        files = set[str]()
+        others = set[str]()
+        seen = set[str]()
+        pending = {self.module}
         while pending:
             seen.add(name := pending.pop())
             package = self.folder / name

@@ -35,7 +35,8 @@ _CAUSE_CHARS = 60
 
 def await_start(site: Site, name: str, devices: dict[str, Any]) -> None:
     """Waits for the first reading of each polled tag. `devices` is the active configuration."""
-    keys, began = devices[name], time.monotonic()
+    keys = devices[name]
+    began = time.monotonic()
     path = f"{keys['segment']}/{name}"
     polled = [tag for tag, table in keys.get("tags", {}).items() if _is_polled(table)]
     next_reminder_s = PROGRESS_S
@@ -72,7 +73,8 @@ def await_start(site: Site, name: str, devices: dict[str, Any]) -> None:
 
     remedy = f"check the instrument and the link, and see `labkeeper get '{path}/*'`"
     if any(qualities[tag][0] == "bad:not_owned" for tag in polled):
-        cause, remedy = "no node controls its segment", "see `labkeeper cluster status --why`"
+        cause = "no node controls its segment"
+        remedy = "see `labkeeper cluster status --why`"
     echo(
         f"warning: {path} is configured, but not all of its tags have a value: {cause}; {remedy}",
         file=sys.stderr,

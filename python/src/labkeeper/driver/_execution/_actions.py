@@ -29,7 +29,8 @@ class Actions:
     """`actor_errors` is None for a driver with an instrument."""
 
     def __init__(self, driver: Driver, actor_errors: ActorErrors | None = None) -> None:
-        self._driver, self._actor_errors = driver, actor_errors
+        self._driver = driver
+        self._actor_errors = actor_errors
         self._running: tuple[Action, Generator[object, Any, object]] | None = None
         self._progress = ""
         self._has_started_one = False
@@ -47,7 +48,8 @@ class Actions:
             self.stop()
         except DeviceError as error:  # The new action may be a stop, which must still run.
             print(f"the cleanup of the previous action has failed: {error}")
-        self._has_started_one, self._progress = True, ""
+        self._has_started_one = True
+        self._progress = ""
         with self._calling(action, is_first_step=True):
             result = getattr(self._driver, action.name)(*bound.args, **bound.kwargs)
         if not inspect.isgenerator(result):
@@ -63,7 +65,9 @@ class Actions:
                     "was opened again"
                 )
             }
-        (action, steps), self._running = self._running, None
+
+        action, steps = self._running
+        self._running = None
         with self._calling(action, is_first_step=False):
             try:
                 progress = next(steps)
@@ -77,7 +81,8 @@ class Actions:
 
     def stop(self) -> Reply:
         """Raises `GeneratorExit` at the `yield` of the running action, if there is one."""
-        running, self._running = self._running, None
+        running = self._running
+        self._running = None
         if running:
             running[1].close()
         return (

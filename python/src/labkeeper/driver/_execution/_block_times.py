@@ -14,7 +14,8 @@ LEAD_S_MAX = 1
 
 
 def to_monotonic(times: Iterable[float]) -> list[float]:
-    seconds, now = list(map(float, times)), time.time()
+    seconds = list(map(float, times))
+    now = time.time()
     if not all(earlier <= later for earlier, later in pairwise(seconds)):
         raise ValueError("the times of a block must not decrease; sort its samples")
     for value in seconds[:1] + seconds[-1:]:

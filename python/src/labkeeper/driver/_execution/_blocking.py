@@ -68,7 +68,9 @@ def redirect_sleep(sleeper: Sleeper) -> None:
 class _SetterThread(MethodThread):
     def __init__(self, setter: Callable[[], object], link: Link, timeout: float) -> None:
         super().__init__(daemon=True)
-        self._setter, self._link, self._timeout = setter, link, timeout
+        self._setter = setter
+        self._link = link
+        self._timeout = timeout
         self.step_ends: queue.SimpleQueue[Pause | BaseException | None] = queue.SimpleQueue()
         self.may_continue: queue.SimpleQueue[bool] = queue.SimpleQueue()
         self._is_stopped = self._is_stop_pending = self._is_query = False
@@ -101,11 +103,9 @@ class _SetterThread(MethodThread):
         is_step_long = time.monotonic() - self._step_began_at >= self._timeout / 2
         if (self._slept or is_step_long) and self._can_pause(after_command=True):
             self._pause(0)
-        self._is_query, self._receipts_at_send, self._slept = (
-            b"?" in data,
-            self._link._receipts,
-            0.0,
-        )
+        self._is_query = b"?" in data
+        self._receipts_at_send = self._link._receipts
+        self._slept = 0.0
 
     def _can_pause(self, *, after_command: bool) -> bool:
         if self._is_stopped or self._link._input_buffer.strip():
@@ -117,7 +117,8 @@ class _SetterThread(MethodThread):
     def _pause(self, seconds: float) -> None:
         self.step_ends.put(Pause(seconds))
         self._is_stopped = self._is_stop_pending = not self.may_continue.get()
-        self._receipts_at_send, self._slept = None, 0.0
+        self._receipts_at_send = None
+        self._slept = 0.0
         self._step_began_at = time.monotonic()
         self._link._discard_input()
         self._raise_if_stopped()

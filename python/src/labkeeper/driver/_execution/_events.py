@@ -55,12 +55,15 @@ class Events:
     ) -> None:
         self.transaction = transactions.local if transactions else contextlib.nullcontext
         self._calls: dict[str, Callable[[], None]] = {}
-        self._driver, self._on_waiting, self._guard = driver, on_waiting, guard or Guard()
+        self._driver = driver
+        self._on_waiting = on_waiting
+        self._guard = guard or Guard()
         self.subscriptions = handlers(type(driver))
         self._backlog: deque[tuple[str, Reading | None]] = deque(maxlen=BACKLOG_MAX)
         self._problems: dict[str, str] = {}
         self._refusals: dict[str, tuple[str, float]] = {}
-        self._dropped, self._dropped_at = 0, -math.inf
+        self._dropped = 0
+        self._dropped_at = -math.inf
 
     def is_waiting(self) -> bool:
         return bool(self._backlog)
@@ -183,7 +186,8 @@ class Events:
 
     def _add(self, method: str, reading: Reading | None) -> None:
         if len(self._backlog) == BACKLOG_MAX:
-            self._dropped, self._dropped_at = self._dropped + 1, time.monotonic()
+            self._dropped_at = time.monotonic()
+            self._dropped += 1
         self._backlog.append((method, reading))
         self._on_waiting()
 

@@ -50,7 +50,8 @@ def noting_reads(seen: set[str]) -> Iterator[None]:
 
 class Getters:
     def __init__(self, driver: Driver, on_doubt: Callable[[], None]) -> None:
-        self._driver, self._on_doubt = driver, on_doubt
+        self._driver = driver
+        self._on_doubt = on_doubt
         self._troubled_since: dict[str, float] = {}
 
     @contextlib.contextmanager

@@ -60,7 +60,8 @@ class Guard:
     def __init__(
         self, ask: Callable[[dict[str, Any]], Any] | None = None, link: str = "none"
     ) -> None:
-        self._ask, self._link = ask, link
+        self._ask = ask
+        self._link = link
         self._thread = _ThreadState()
         self._ending_setters: set[str] = set()
 
@@ -170,7 +171,8 @@ class Guard:
         if not self._ask:
             return
         for _ in range(ASKS_MAX):
-            monotonic_ns, wall_ns = time.monotonic_ns(), time.time_ns()
+            monotonic_ns = time.monotonic_ns()
+            wall_ns = time.time_ns()
             permission = self._ask({"write": write, "is_background": not is_method_thread()})
             if permission.refusal:
                 break

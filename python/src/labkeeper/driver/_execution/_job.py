@@ -14,7 +14,8 @@ assert sys.platform == "win32"
 _kernel = ctypes.WinDLL("kernel32", use_last_error=True)
 _kernel.CreateJobObjectW.restype = _kernel.OpenProcess.restype = c_void_p
 
-_BASIC_ACCOUNTING, _EXTENDED_LIMITS = 1, 9
+_BASIC_ACCOUNTING = 1
+_EXTENDED_LIMITS = 9
 _KILL_ON_JOB_CLOSE = 0x2000
 _PROCESS_SET_QUOTA_AND_TERMINATE = 0x0101
 

@@ -69,13 +69,12 @@ class LongSetters:
         announce: Callable[[], None],
         report: Callable[[Unfinished], None],
     ) -> None:
-        self._members, self._timeouts = members(cls), long_setters(cls)
-        self._guard, self._interrupts, self._announce, self._report = (
-            guard,
-            interrupts,
-            announce,
-            report,
-        )
+        self._members = members(cls)
+        self._timeouts = long_setters(cls)
+        self._guard = guard
+        self._interrupts = interrupts
+        self._announce = announce
+        self._report = report
         self._running: dict[str, _Run] = {}
         self._progress = dict.fromkeys(self._timeouts, "")
         self._unfinished = dict.fromkeys(self._timeouts, NEVER_RUN)
@@ -145,7 +144,8 @@ class LongSetters:
             )
         self._interrupted.discard(tag)
         self._running[tag] = _Run(value, steps, time.monotonic() + seconds(self._timeouts[tag]))
-        self._progress[tag], self._unfinished[tag] = f"setting {value}", ""
+        self._progress[tag] = f"setting {value}"
+        self._unfinished[tag] = ""
         return self._step(tag)
 
     def resume(self, driver: Driver) -> None:

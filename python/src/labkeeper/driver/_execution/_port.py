@@ -59,7 +59,8 @@ class Port:
     """A framed connection. Only one thread may receive, and any thread may send."""
 
     def __init__(self, reader: IO[bytes], writer: IO[bytes]) -> None:
-        self._reader, self._writer = reader, writer
+        self._reader = reader
+        self._writer = writer
         self._sending = threading.Lock()
 
     def send(self, message: Any) -> None:

@@ -48,7 +48,8 @@ class ProcessTree:
             env=os.environ | {"PYTHONIOENCODING": "utf-8"} if pipes_stderr else None,
             start_new_session=True,
         )
-        self.pid, self._kill_lock = self.child.pid, threading.Lock()
+        self.pid = self.child.pid
+        self._kill_lock = threading.Lock()
         if sys.platform == "win32":
             self._job = Job(self.pid)
 

@@ -28,7 +28,8 @@ class Batch:
 
 class Pushes:
     def __init__(self) -> None:
-        self._credit, self._sends_blocks = CREDIT, False
+        self._credit = CREDIT
+        self._sends_blocks = False
         self._ready: deque[Batch] = deque()
         # The newest value of each tag that waits for credit, and the number of samples that it has
         # replaced.

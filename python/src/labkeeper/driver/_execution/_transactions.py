@@ -35,7 +35,9 @@ class Transactions:
     def __init__(
         self, driver: Driver, ask: Callable[[dict[str, Any]], Any], device_timeout_s: float
     ) -> None:
-        self._driver, self._ask, self._device_timeout_s = driver, ask, device_timeout_s
+        self._driver = driver
+        self._ask = ask
+        self._device_timeout_s = device_timeout_s
         self._kept = {
             name: member
             for name, member in members(type(driver)).items()
@@ -92,14 +94,18 @@ class Transactions:
             yield
             return
 
-        outer = self._assigned, self._ends_at
+        outer_assigned = self._assigned
+        outer_ends_at = self._ends_at
         assigned: dict[str, Value] = {}
-        self._assigned, self._ends_at = assigned, time.monotonic() + self._device_timeout_s
+        self._ends_at = time.monotonic() + self._device_timeout_s
+        self._assigned = assigned
         self._step_thread = threading.current_thread()
         try:
             yield
         finally:
-            (self._assigned, self._ends_at), self._step_thread = outer, None
+            self._assigned = outer_assigned
+            self._ends_at = outer_ends_at
+            self._step_thread = None
 
         # An action between two steps must not bring back its older values.
         if self._assigned:

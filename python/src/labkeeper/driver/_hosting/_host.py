@@ -42,7 +42,8 @@ PAIRING_CHECK_S = 1.0
 REFUSAL_LOG_S = 60.0
 # The log and its older files take at most 20 MB, which is months of a driver that prints a line a
 # minute.
-LOG_BYTES_MAX, LOG_BACKUPS = 5 << 20, 3
+LOG_BYTES_MAX = 5 << 20
+LOG_BACKUPS = 3
 # The longest first line is that of a deployment, with about 200 bytes.
 _LINE_BYTES_MAX = 400
 _TLS_HANDSHAKE = b"\x16"
@@ -82,7 +83,9 @@ class Host(Server):
         address: str,
         files: HostFiles,
     ) -> None:
-        self._local, self._settings, self._files = local, settings, files
+        self._local = local
+        self._settings = settings
+        self._files = files
         if pairing := files.read_pairing():
             server_context(files, pairing)
         self._lock = threading.Lock()
@@ -121,7 +124,8 @@ class Host(Server):
             return self._log_refusal(
                 f"{peer}: TLS with the keys of this host's pairing has failed: {error}"
             )
-        reader, writer = io.BufferedReader(stream), cast("Any", stream)
+        reader = io.BufferedReader(stream)
+        writer = cast("Any", stream)
         line = reader.readline(_LINE_BYTES_MAX)
         if line.startswith(_host_install.REQUEST):
             _host_install.serve(self._files.drivers, list(self._settings), line, reader, writer)
@@ -135,7 +139,8 @@ class Host(Server):
 
     def _log_refusal(self, text: str) -> None:
         if time.monotonic() > self._refusals_since + REFUSAL_LOG_S:
-            self._refusals, self._refusals_since = set(), time.monotonic()
+            self._refusals = set()
+            self._refusals_since = time.monotonic()
         if text not in self._refusals:
             self._refusals.add(text)
             log.warning("refused %s", text)
@@ -203,10 +208,8 @@ class Host(Server):
                 with contextlib.suppress(OSError):
                     node.send(message)
 
-        forwarder, checked_at = (
-            threading.Thread(target=forward_to_node, daemon=True),
-            time.monotonic(),
-        )
+        forwarder = threading.Thread(target=forward_to_node, daemon=True)
+        checked_at = time.monotonic()
         try:
             while True:
                 request = node.receive(pb.ToDriver)

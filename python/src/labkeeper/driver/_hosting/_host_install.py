@@ -76,7 +76,8 @@ def serve(
         respond("INFO", text)
 
     request = json.loads(line.removeprefix(REQUEST))
-    digest, arguments = request["digest"], [request["class"], *setting_names]
+    digest = request["digest"]
+    arguments = [request["class"], *setting_names]
     if len(archive := reader.read(request["bytes"])) < request["bytes"]:
         return
     if not _one_at_a_time.acquire(blocking=False):
@@ -140,11 +141,10 @@ def _run_step(
     fails.
     """
     lines: queue.SimpleQueue[str | None] = queue.SimpleQueue()
-    last, deadline = "the installation has failed", time.monotonic() + limit_s
-    step, succeeded = (
-        ProcessTree(__name__, arguments, packages, pipes_stderr=True),
-        threading.Event(),
-    )
+    last = "the installation has failed"
+    deadline = time.monotonic() + limit_s
+    step = ProcessTree(__name__, arguments, packages, pipes_stderr=True)
+    succeeded = threading.Event()
     output = threading.Thread(
         target=forward_lines, args=(step.child.stderr, lines.put), daemon=True
     )

@@ -68,11 +68,9 @@ def join(files: HostFiles, code: str, endpoints: list[str]) -> str:
 
 def server_context(files: HostFiles, pairing: str) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.minimum_version, context.verify_mode, context.num_tickets = (
-        ssl.TLSVersion.TLSv1_3,
-        ssl.CERT_REQUIRED,
-        0,
-    )
+    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context.verify_mode = ssl.CERT_REQUIRED
+    context.num_tickets = 0
     try:
         context.load_verify_locations(
             cadata=bytes.fromhex(pairing.partition("\n")[0].removeprefix("accepts "))
@@ -91,11 +89,9 @@ class TlsStream(io.RawIOBase):
     """
 
     def __init__(self, connection: socket.socket, context: ssl.SSLContext) -> None:
-        self._connection, self._incoming, self._outgoing = (
-            connection,
-            ssl.MemoryBIO(),
-            ssl.MemoryBIO(),
-        )
+        self._connection = connection
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._lock = threading.Lock()
         while not self._continue_handshake():

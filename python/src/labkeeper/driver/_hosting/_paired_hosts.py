@@ -24,7 +24,8 @@ from .._deployment._site_api import SiteApi
 from .._execution._port import ConfigError
 
 _DEPLOY = "DriverHostService/DeployToHost"
-_HOST_IS_UNREACHABLE, _CREDENTIAL_NEEDED = "LAB6002", "LAB8001"
+_HOST_IS_UNREACHABLE = "LAB6002"
+_CREDENTIAL_NEEDED = "LAB8001"
 # A node accepts a request of 32 MiB.
 ARCHIVE_BYTES_MAX = 31 << 20
 # Enough to send the largest archive at 2 Mbit/s. A node itself gives up on a host after a minute of
@@ -86,7 +87,8 @@ class PairedHost:
     """Deploys to a paired host, through the first node that reaches it."""
 
     def __init__(self, site: SiteApi, address: str) -> None:
-        self._site, self._address = site, address
+        self._site = site
+        self._address = address
         failures = []
         for self._endpoint in site.endpoints():
             try:

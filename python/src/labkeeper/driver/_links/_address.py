@@ -68,17 +68,11 @@ def parse(text: str) -> Address:
     location, _, query = text.partition("?")
     kind, separator, target = location.partition("://")
     if not separator or kind not in _ADDRESSES:
-        kind, target = (
-            next(
-                (
-                    kind
-                    for kind, form in _SHORT_FORMS.items()
-                    if re.fullmatch(form, location, re.ASCII)
-                ),
-                "",
-            ),
-            location,
+        kind = next(
+            (kind for kind, form in _SHORT_FORMS.items() if re.fullmatch(form, location, re.ASCII)),
+            "",
         )
+        target = location
     if kind in ("tcp", "host") and not re.fullmatch(_HOST_PORT, target, re.ASCII):
         raise ConfigError(
             f"{target!r} is not HOST:PORT; write the link like {kind}://10.1.0.7:5025"

@@ -40,7 +40,9 @@ def handshake_timeout(seconds: float) -> Iterator[None]:
     """Every `seconds`, aborts the unanswered TCP handshakes that began in this block. Their failure
     becomes a `TimeoutError`.
     """
-    before, aborted, ended = descriptors(), threading.Event(), threading.Event()
+    before = descriptors()
+    aborted = threading.Event()
+    ended = threading.Event()
 
     def abort() -> None:
         if sys.platform != "linux":

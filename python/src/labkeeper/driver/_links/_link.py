@@ -125,7 +125,8 @@ class Link:
         """
         self._discard_input()
         self.tell(line)
-        end, header = self.receive_end.encode(self.encoding), b""
+        end = self.receive_end.encode(self.encoding)
+        header = b""
         while not header.endswith(b"#"):
             if len(header) >= BLOCK_HEADER_BYTES_MAX or (end and header.endswith(end)):
                 raise OSError(
@@ -205,7 +206,8 @@ class Link:
             >>> link.send(b"SL 180\n")
         """
         self._prepare_send(data)
-        afresh, self._is_input_stale = self._is_input_stale, False
+        afresh = self._is_input_stale
+        self._is_input_stale = False
         self._is_first_send = False
         self._send(self._gpib.write(data) if self._gpib else bytes(data), afresh=afresh)
 
@@ -311,7 +313,8 @@ class Link:
 
     def _use_gpib(self, address: str | None, timeout_ms: int) -> None:
         if address is not None:
-            self._gpib, self._holds_responses = Prologix(int(address), timeout_ms), True
+            self._gpib = Prologix(int(address), timeout_ms)
+            self._holds_responses = True
 
     def _begin_request(self, *, is_first_send: bool, is_open: bool) -> None:
         self._is_first_send = self._is_getter_or_setter = is_first_send

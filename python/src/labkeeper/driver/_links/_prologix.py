@@ -25,7 +25,8 @@ class Prologix:
             "++savecfg 0\n++mode 1\n++auto 0\n++eos 3\n++eoi 1\n++eot_enable 0\n"
             f"++read_tmo_ms {min(timeout_ms, READ_MS_MAX)}\n"
         )
-        self._settings, self._selection = settings.encode(), b"++addr %d\n" % address
+        self._settings = settings.encode()
+        self._selection = b"++addr %d\n" % address
         self.address = address
         self.is_configured = self.is_selected = self._is_reading = False
 
@@ -38,7 +39,8 @@ class Prologix:
         """Returns the bytes that fetch the response. They are empty if it has been requested
         already.
         """
-        was_reading, self._is_reading = self._is_reading and self.is_selected, True
+        was_reading = self._is_reading and self.is_selected
+        self._is_reading = True
         return b"" if was_reading and not again else self._preamble() + READ
 
     def operation(self, method: str) -> bytes:

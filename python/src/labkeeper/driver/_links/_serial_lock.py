@@ -34,7 +34,8 @@ _process = _Process()
 
 def join_node(node: str, on_lock: Callable[[], None]) -> None:
     """Declares which node has started this process. `on_lock` is called whenever it gets a port."""
-    _process.node, _process.on_lock = node, on_lock
+    _process.node = node
+    _process.on_lock = on_lock
 
 
 def lock(descriptor: int, address: str) -> None:

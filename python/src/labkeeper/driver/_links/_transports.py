@@ -74,12 +74,10 @@ class Transport(Link):
         retransmit_ms: int = 0,
     ) -> None:
         super().__init__()
-        self._address, self._timeout_ms, self._is_exclusive, self._retransmit_ms = (
-            address,
-            timeout_ms,
-            is_exclusive,
-            retransmit_ms,
-        )
+        self._address = address
+        self._timeout_ms = timeout_ms
+        self._is_exclusive = is_exclusive
+        self._retransmit_ms = retransmit_ms
         self._connection: Any = None
         self._cleanup = contextlib.ExitStack()
         self._use_gpib(address.options.get("gpib"), timeout_ms)
@@ -309,7 +307,9 @@ class VisaTransport(Transport):
             ) from None
 
     def _open(self) -> Any:
-        pyvisa, target, constants = self._pyvisa, self._address.target, self._pyvisa.constants
+        pyvisa = self._pyvisa
+        target = self._address.target
+        constants = self._pyvisa.constants
         if target.upper().startswith("ASRL"):
             self._lock_port(target[4:].partition("::")[0])
         resource = self._manager.open_resource(target, open_timeout=self._timeout_ms)

@@ -64,7 +64,8 @@ class LinkLibrary(VisaLibraryBase):
 
     def read(self, session: VISASession, count: int) -> tuple[bytes, StatusCode]:
         """Reads up to the termination character, or else `count` bytes."""
-        buffer, end = self.link._input_buffer, self._end_character()
+        buffer = self.link._input_buffer
+        end = self._end_character()
         while (at := -1 if end is None else buffer.find(end, 0, count)) < 0 and len(buffer) < count:
             if buffer and self.link._has_message_ended:
                 self._read_timed_out = False

@@ -269,7 +269,8 @@ def _select(
         for path, member in library.members(instrument)
     }
     named = list(dict.fromkeys([*writable, *read_only]))
-    quantities, notes = [], []
+    quantities = []
+    notes = []
     for name in named or [
         name for name, (path, _) in found.items() if path.rpartition(".")[2] not in library.GENERIC
     ]:

@@ -16,7 +16,8 @@ if TYPE_CHECKING:
     from ._stand_in import StandIn
 
 # The limits of site.toml for the labels of a tag.
-LABELS_MAX, LABEL_BYTES_MAX = 256, 64
+LABELS_MAX = 256
+LABEL_BYTES_MAX = 64
 # A name that ends in one of these words is probably that of a number.
 _NUMBER_WORDS = {
     "amplitude", "angle", "aperture", "attenuation", "bandwidth", "compliance", "count", "current",
@@ -111,13 +112,15 @@ class Quantity:
             self.choices = tuple(sorted(map(_plain, choices)))
             self.set_limits(self.choices[0], self.choices[-1])
         elif all(isinstance(choice, str) for choice in choices):
-            self.kind, self.choices = str, tuple(str.__str__(choice) for choice in choices)
+            self.kind = str
+            self.choices = tuple(str.__str__(choice) for choice in choices)
             is_distinct = len({choice.lower() for choice in choices}) == len(choices) <= LABELS_MAX
             self.has_labels = is_mapped and is_distinct and all(map(_is_label, choices))
             self.may_be_number = True  # An instrument may respond with 1 after ON.
         else:
             # The values have several types, so only a text can show all of them.
-            self.kind, self.may_be_number = str, True
+            self.kind = str
+            self.may_be_number = True
             self.has_setter &= any(isinstance(choice, str) for choice in choices)
 
 

@@ -19,10 +19,13 @@ from .._declarations._class import Value
 from ._model import Quantity, Unsupported, is_number
 from ._stand_in import StandIn
 
-NAME, BASE, POSITIONAL = "pymeasure", Instrument, ("adapter",)
+NAME = "pymeasure"
+BASE = Instrument
+POSITIONAL = ("adapter",)
 GENERIC = {"id", "status", "complete", "options", "next_error", "error", "errors"}
 DEPENDS_ON_RESPONSES = False
-GET, SET = "self.instrument.{path}", "self.instrument.{path} = {value}"
+GET = "self.instrument.{path}"
+SET = "self.instrument.{path} = {value}"
 # `shutdown()` would switch outputs off after each communication error.
 CLOSE = ["self.instrument.adapter.close()", "super().close()"]
 LEADING_ARGUMENTS = "address"
@@ -163,7 +166,8 @@ def describe(name: str, path: str, member: Any, stand_in: StandIn) -> Quantity:
     )
     if not definition:
         quantity.find_wait(prop.fset, owner)
-    values, validator = definition.get("values", ()), definition.get("validator")
+    values = definition.get("values", ())
+    validator = definition.get("validator")
     if definition.get("map_values"):
         # Several keys may stand for one response. The getter returns the first of them.
         if isinstance(values, dict):
@@ -195,7 +199,8 @@ def describe(name: str, path: str, member: Any, stand_in: StandIn) -> Quantity:
     if quantity.kind is None:
         _infer_kind(quantity, observed, command)
     if quantity.kind is bool and observed not in (bool, int, float):
-        quantity.kind, quantity.has_setter = str, False  # Any text would count as true.
+        quantity.kind = str
+        quantity.has_setter = False  # Any text would count as true.
         quantity.may_be_number = True
     return quantity
 
@@ -210,7 +215,8 @@ def _infer_kind(quantity: Quantity, observed: type | None, set_command: str) -> 
     if observed in (bool, int):
         quantity.kind = observed
     elif documented:
-        quantity.kind, quantity.may_be_number = documented, documented is str
+        quantity.kind = documented
+        quantity.may_be_number = documented is str
     elif observed is str:
         quantity.kind = str
     elif quantity.unit or re.search(r"%[-+ 0-9.]*[dieEfgG]", set_command):

@@ -20,10 +20,13 @@ _instrument, _parameters, _validators = (
     importlib.import_module(f"qcodes.{name}") for name in ("instrument", "parameters", "validators")
 )
 
-NAME, BASE, POSITIONAL = "qcodes", _instrument.VisaInstrument, ("name", "address")
+NAME = "qcodes"
+BASE = _instrument.VisaInstrument
+POSITIONAL = ("name", "address")
 GENERIC = {"IDN", "timeout"}
 DEPENDS_ON_RESPONSES = True
-GET, SET = "self.instrument.{path}.get()", "self.instrument.{path}.set({value})"
+GET = "self.instrument.{path}.get()"
+SET = "self.instrument.{path}.set({value})"
 # QCoDeS refuses a second instrument of the same name until the first is closed.
 CLOSE = ["self.instrument.close()", "super().close()"]
 LEADING_ARGUMENTS = '"instrument", address'
@@ -117,7 +120,8 @@ def describe(name: str, path: str, member: Any, stand_in: StandIn) -> Quantity:
     elif isinstance(vals, (_validators.Enum, _validators.OnOff, _validators.Bool)):
         quantity.set_choices(vals.valid_values, is_mapped=False)
     if quantity.kind is bool and observed not in (bool, int, float):
-        quantity.kind, quantity.has_setter = str, False  # Any text would count as true.
+        quantity.kind = str
+        quantity.has_setter = False  # Any text would count as true.
         quantity.may_be_number = True
     if quantity.kind is None:
         _infer_kind(quantity, observed, member.get_parser)

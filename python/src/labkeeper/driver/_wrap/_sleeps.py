@@ -14,7 +14,8 @@ def replaced_sleep(replacement: Callable[[float, Callable[[float], None]], None]
     """Passes this thread's sleeps to `replacement`, with the real function. This includes the
     sleeps of modules that have imported `sleep` by its name.
     """
-    real, thread = time.sleep, threading.current_thread()
+    real = time.sleep
+    thread = threading.current_thread()
     is_active = True
 
     def sleep(seconds: float, /) -> None:

@@ -151,7 +151,8 @@ def _tag_name(attribute: str) -> str:
 def _methods(quantity: Quantity, name: str, labels: str, library: Library) -> list[str]:
     assert quantity.kind
     kind = "int" if quantity.has_labels else quantity.kind.__name__
-    keys, value = _tag_keys(quantity, labels), library.GET.format(path=quantity.path)
+    keys = _tag_keys(quantity, labels)
+    value = library.GET.format(path=quantity.path)
     # A class can pass a response on as text, and `bool` alone would turn "0" or "OFF" into true.
     conversions = {
         "int": f"_integer({value})",
@@ -259,7 +260,8 @@ def driver(
         *_indented([*warning, *(line.replace("= CLASS(", f"= {alias}(", 1) for line in opening)]),
         *(["", "def close(self) -> None:", *_indented(library.CLOSE)] if library.CLOSE else []),
     ]
-    constants, taken = [], {name.lower() for name in _RESERVED}
+    constants = []
+    taken = {name.lower() for name in _RESERVED}
     for quantity in quantities:
         name = _tag_name(quantity.name)
         forms = [
@@ -270,7 +272,8 @@ def driver(
         while {form.format(name).lower() for form in forms} & taken:
             name += "_"
         taken |= {form.format(name).lower() for form in forms}
-        quantity.name, labels = name, f"{name.upper()}_LABELS"
+        quantity.name = name
+        labels = f"{name.upper()}_LABELS"
         constants += [f"{labels} = {literal(quantity.choices)}"] if quantity.has_labels else []
         body += _methods(quantity, name, labels, library)
     raises = any("raise DeviceError" in line for line in body)

@@ -24,7 +24,8 @@ if TYPE_CHECKING:
 
 # These end a loop that waits for a certain response. The constructors with the most channels
 # exchange a few hundred messages, and a getter or setter a few dozen.
-CONSTRUCTOR_MESSAGES_MAX, METHOD_MESSAGES_MAX = 5_000, 200
+CONSTRUCTOR_MESSAGES_MAX = 5_000
+METHOD_MESSAGES_MAX = 200
 # How long a class waits for a response if it has chosen no timeout.
 VISA_TIMEOUT_S = 2.0
 _KINDS = ((bool, bool), (numbers.Integral, int), (numbers.Real, float), (str, str))
@@ -83,7 +84,8 @@ class StandIn(Link):
     def disconnect(self) -> None:
         if self._real:
             self._real.disconnect()
-        self._real, self._has_message_ended = None, False
+        self._real = None
+        self._has_message_ended = False
 
     def as_address(self) -> VisaAddress:
         """Like `visa_address`. The class may still add to `socket_options` before it opens it."""
@@ -111,7 +113,8 @@ class StandIn(Link):
 
     def restart_clock(self, messages_max: int = METHOD_MESSAGES_MAX) -> None:
         self._deadline = time.monotonic() + OPEN_S
-        self._messages, self._messages_max = 0, messages_max
+        self._messages = 0
+        self._messages_max = messages_max
         self.slept_s = 0.0
         self._read_timeouts_s = []
 
@@ -140,7 +143,9 @@ class StandIn(Link):
 
     def take_messages(self) -> list[str]:
         """Returns the messages since the last call."""
-        sent, self._sent, self._queries = self._sent, [], set()
+        sent = self._sent
+        self._sent = []
+        self._queries = set()
         return sent
 
     def record(self, getter: Callable[[], Any]) -> None:
