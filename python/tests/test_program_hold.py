@@ -81,8 +81,8 @@ def interrupt(
     site.GetClusterStatus = lambda _: cluster_status(
         grants, int(back != 0 and simulation.time >= 40), **status
     )
-    monkeypatch.setattr(_SimulatedLab, "_pause_between_polls", pause)
-    monkeypatch.setattr(_SimulatedLab, "_read_grants", ProgramLab._read_grants)
+    monkeypatch.setattr(_SimulatedLab, "pause_between_polls", pause)
+    monkeypatch.setattr(_SimulatedLab, "read_grants", ProgramLab.read_grants)
     monkeypatch.setattr("labkeeper._inference._run.Run._are_commands_retained", lambda _: True)
     return run
 

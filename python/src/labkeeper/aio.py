@@ -405,18 +405,18 @@ class Control(_control.ControlLock):
     """
 
     async def __aenter__(self) -> Self:
-        await self._session.via.lab._execute(self._acquire())
+        await self._session.via.execute(self._acquire())
         self._renewer = asyncio.create_task(self._renew_loop())
         return self
 
     async def __aexit__(self, *_: object) -> None:
         self._renewer.cancel()
-        await self._session.via.lab._execute(self._release())
+        await self._session.via.execute(self._release())
 
     async def _renew_loop(self) -> None:
         while self.lost is None:
             await asyncio.sleep(self._renew_every)
-            await self._session.via.lab._execute(self._try_renew())
+            await self._session.via.execute(self._try_renew())
 
 
 class Subscription(SubscriptionState):

@@ -178,7 +178,7 @@ class Actor(Driver):
                 ca=hello.authority and ca.name,
                 **more,
             )
-        lab._session.setpoints.own_device = hello.device
+        lab.session.setpoints.own_device = hello.device
         return lab
 
     def _on_kept_read(self, name: str, current: Value) -> Value:
@@ -576,10 +576,10 @@ class _Runnable(Computed):
 
     def _set_throttled(self, name: str, value: Value) -> None:
         while (
-            left := self._stored_at.get(name, -math.inf) + KEEP_EVERY_S - self._lab._monotonic()
+            left := self._stored_at.get(name, -math.inf) + KEEP_EVERY_S - self._lab.monotonic()
         ) > 0:
-            self._lab._pause(left)
-        self._stored_at[name] = self._lab._monotonic()
+            self._lab.pause_at_most(left)
+        self._stored_at[name] = self._lab.monotonic()
         self._set(name, value)
 
     def _set(self, name: str, value: Value, **more: Any) -> None:
@@ -654,11 +654,11 @@ class _Runnable(Computed):
             if not has_checkpoint:
                 self._store_checkpoint("running", run_id)
             if verdict.failure:
-                run._fail(verdict.failure)
+                run.fail(verdict.failure)
 
         if not is_resumed:
             self.__used_devices.clear()
-        self._lab._session.open_runs = int(run.has_axes)
+        self._lab.session.open_runs = int(run.has_axes)
         self._checkpoint_error = ""
         self._active_run = run
         return run.execute()

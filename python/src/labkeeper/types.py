@@ -72,6 +72,19 @@ class Via:
             )
         return self._lab
 
+    # With the asyncio client, the next three methods return awaitables.
+
+    def execute(self, plan: Any) -> Any:
+        return self.lab._execute(plan)
+
+    def steer_ramp(self, tag: str, how: str, reason: str) -> Any:
+        return self.lab._steer(tag, how, reason)
+
+    def handle_alarm(
+        self, method: str, alarm: str, duration: Duration | None = None, **fields: Any
+    ) -> Any:
+        return self.lab._handle(method, alarm, duration, **fields)
+
     def __reduce__(self) -> tuple[Any, ...]:
         return Via, ()
 
@@ -429,7 +442,7 @@ class Ramp:
             >>> ramp.hold == ramp.pause
             True
         """
-        return self._via.lab._steer(self.tag, "HOLD", reason)
+        return self._via.steer_ramp(self.tag, "HOLD", reason)
 
     hold = pause
 
@@ -446,7 +459,7 @@ class Ramp:
             >>> outcome = ramp.pause()
             >>> outcome = ramp.resume("the level is fine")
         """
-        return self._via.lab._steer(self.tag, "RESUME", reason)
+        return self._via.steer_ramp(self.tag, "RESUME", reason)
 
     def stop(self, reason: str = "") -> Any:
         """Stops the ramp, and makes its current value the target.
@@ -457,7 +470,7 @@ class Ramp:
         Examples:
             >>> outcome = ramp.stop("this field is enough")
         """
-        return self._via.lab._steer(self.tag, "STOP", reason)
+        return self._via.steer_ramp(self.tag, "STOP", reason)
 
 
 @dataclass(frozen=True)
@@ -489,7 +502,7 @@ class Alarm:
             >>> alarm.acknowledge("called the technician").acknowledged
             True
         """
-        return self._via.lab._handle(
+        return self._via.handle_alarm(
             "AcknowledgeAlarm", self.name, occurrence=self.occurrence, comment=comment
         )
 
@@ -504,7 +517,7 @@ class Alarm:
             >>> alarm.shelve("30min", "the sensor is being replaced").state
             'shelved'
         """
-        return self._via.lab._handle("ShelveAlarm", self.name, duration, reason=reason)
+        return self._via.handle_alarm("ShelveAlarm", self.name, duration, reason=reason)
 
     def unshelve(self, reason: str = "") -> Any:
         """Ends the shelving early.
@@ -517,7 +530,7 @@ class Alarm:
             >>> shelved.unshelve("the new sensor works").state != "shelved"
             True
         """
-        return self._via.lab._handle("UnshelveAlarm", self.name, reason=reason)
+        return self._via.handle_alarm("UnshelveAlarm", self.name, reason=reason)
 
     def reset(self, reason: str = "") -> Any:
         """Resets a latched alarm.
@@ -529,7 +542,7 @@ class Alarm:
             >>> alarm.acknowledge().reset("the floor is dry").state
             'normal'
         """
-        return self._via.lab._handle("ResetAlarm", self.name, reason=reason)
+        return self._via.handle_alarm("ResetAlarm", self.name, reason=reason)
 
     def comment(self, text: str) -> Any:
         """Adds a comment on the alarm to the audit log.
@@ -540,7 +553,7 @@ class Alarm:
         Examples:
             >>> alarm = alarm.comment("the hose was loose")
         """
-        return self._via.lab._handle("CommentAlarm", self.name, reason=text)
+        return self._via.handle_alarm("CommentAlarm", self.name, reason=text)
 
     def _repr_html_(self) -> str:
         return AlarmTable([self])._repr_html_()

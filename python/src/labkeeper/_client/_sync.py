@@ -396,7 +396,7 @@ class Control(_control.ControlLock):
     """
 
     def __enter__(self) -> Self:
-        self._session.via.lab._execute(self._acquire())
+        self._session.via.execute(self._acquire())
         self._stopped = threading.Event()
         self._renewer = threading.Thread(
             target=self._renew_loop, name=f"control of {self.scope}", daemon=True
@@ -407,11 +407,11 @@ class Control(_control.ControlLock):
     def __exit__(self, *_: object) -> None:
         self._stopped.set()
         self._renewer.join()
-        self._session.via.lab._execute(self._release())
+        self._session.via.execute(self._release())
 
     def _renew_loop(self) -> None:
         while not self._stopped.wait(self._renew_every) and self.lost is None:
-            self._session.via.lab._execute(self._try_renew())
+            self._session.via.execute(self._try_renew())
 
 
 class Subscription(SubscriptionState):
@@ -476,6 +476,13 @@ class Subscription(SubscriptionState):
         for reading in readings:
             with self._calling_back(reading):
                 self._callback(reading)
+
+
+def execute_plan(
+    lab: Lab, plan: Callable[Concatenate[Session, P], Plan[T]], /, *args: P.args, **kwargs: P.kwargs
+) -> T:
+    """Executes a plan for which `Lab` has no method. Other parts of the package use this."""
+    return lab._execute(plan(lab._session, *args, **kwargs))
 
 
 def names_for_completion(client: Shell[Any]) -> list[str]:

@@ -11,7 +11,7 @@ import contextlib
 import time
 from datetime import UTC, datetime
 
-from .._client._sync import Lab
+from .._client._sync import Lab, execute_plan
 from .._rpc._wire import Message
 from ..driver._deployment._deploy import DeployFailed
 from ..driver._deployment._install import write_current_python
@@ -116,8 +116,11 @@ class Session:
                 self._reload(name, device, is_first=True)
         self._loader.store_configuration(is_final=False)
 
+    def _call(self, method: str) -> Message:
+        return execute_plan(self._lab, lambda session: session.call(method))
+
     def _status(self) -> Message:
-        return self._lab._execute(self._lab._session.call("ClusterService/GetClusterStatus"))
+        return self._call("ClusterService/GetClusterStatus")
 
     def _remove_unlisted(self, name: str) -> None:
         """Removes a device that another command has taken off the list. If an interlock or an
@@ -226,7 +229,7 @@ class Session:
                         self._reload(name, self._watches[name][0], is_first=False)
 
     def _report_paused_work(self) -> None:
-        listed = self._lab._execute(self._lab._session.call("OutageService/ListSuspendedWork")).work
+        listed = self._call("OutageService/ListSuspendedWork").work
         paused = {work.name: work for work in listed if work.state == "paused"}
         for name in sorted(paused.keys() - self._paused):
             say(

@@ -186,7 +186,7 @@ class ReplayedMeasurements(JournaledRun):
             return  # A getter gets NaN, which makes its tag bad.
 
         self._has_used_placeholder = True
-        self._fail(
+        self.fail(
             f"the run cannot be resumed: it uses a measurement of {tag} that its journal does not "
             "have; measure and compute inside step(), or pass the reading itself to record()"
         )

@@ -48,7 +48,7 @@ class RowPositions(ReplayedMeasurements):
             )
         if self._tasks.dry_run() or (buffer := self._open_rows()) is None:
             return
-        unsettled = self._lab._session.setpoints.take_unsettled()
+        unsettled = self._lab.session.setpoints.take_unsettled()
 
         place = _call_stack.place(self._outermost, "")
         calls = self._calls | {place: self._calls.get(place, 0) + 1}

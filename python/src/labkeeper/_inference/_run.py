@@ -124,14 +124,14 @@ class Run(RowPositions, RunCommands, RunSteps):
             fallback(arguments)
             return
         traceback.print_exception(error)
-        self._fail(f"a thread has failed: {_describe(error)}")
+        self.fail(f"a thread has failed: {_describe(error)}")
 
     def _end_threads(self, *, is_expected: bool) -> None:
         """Stops the tasks that have outlasted `run`, and waits for their cleanup."""
         if not (running := self._tasks.running()):
             return
         if not is_expected and any(task.is_key_final for task in running):
-            self._fail(
+            self.fail(
                 "run() has returned before its threads; wait for them with join() or `with "
                 "ThreadPoolExecutor()`"
             )
@@ -140,6 +140,6 @@ class Run(RowPositions, RunCommands, RunSteps):
         deadline = time.monotonic() + seconds(self._program.cleanup_timeout)
         while self._tasks.running():
             if time.monotonic() >= deadline:
-                self._fail("a thread is still running after the cleanup_timeout; check the devices")
+                self.fail("a thread is still running after the cleanup_timeout; check the devices")
                 return
             time.sleep(POLL_EVERY_S)

@@ -76,7 +76,7 @@ class RunCommands(DirectWrites):
                         ),
                     )
                 elif self._is_searching_commands or (
-                    was_begun and abs(self._lab._monotonic() - step.started) > SURELY_RETAINED_S
+                    was_begun and abs(self._lab.monotonic() - step.started) > SURELY_RETAINED_S
                 ):
                     self._check_not_dropped()
                 outcome = self._send(
@@ -98,13 +98,13 @@ class RunCommands(DirectWrites):
                 return outcome
         self._raise_if_failed(step)
         return (
-            decode_outcome(step.replay["outcome"], self._lab._session.via)
+            decode_outcome(step.replay["outcome"], self._lab.session.via)
             if "outcome" in step.replay
             else json.loads(step.result or "null")
         )
 
     def _key(self, name: str) -> str:
-        return f"{self._program._hello.device}/{self._id}/{name}"
+        return f"{self._hello.device}/{self._id}/{name}"
 
     def _compare_function(self, step: Step, call: Callable[..., object], key: str) -> None:
         """Compares the commands of a function whose variables have changed. Other functions are not
@@ -175,7 +175,7 @@ class RunCommands(DirectWrites):
     def _send(self, step: Step, call: Callable[[], object], *, check: bool) -> object:
         task = self._tasks.current()
         task.sent = {}
-        interruptible_from = self._lab._monotonic() + UNINTERRUPTED_COMMAND_S
+        interruptible_from = self._lab.monotonic() + UNINTERRUPTED_COMMAND_S
         task.is_sending = True
         task.interruptible_from = interruptible_from
         try:
@@ -217,7 +217,7 @@ class RunCommands(DirectWrites):
             return call
         task = self._tasks.current()
         if method == "GetCommand":
-            if self._lab._monotonic() >= task.interruptible_from:
+            if self._lab.monotonic() >= task.interruptible_from:
                 self._check_deadline()
             elif not task.is_sending and self._is_long_wait(task, call):
                 self._check_stop()
@@ -248,7 +248,7 @@ class RunCommands(DirectWrites):
         if not request.wait_ms_max:
             return False
 
-        now = self._lab._monotonic()
+        now = self._lab.monotonic()
         if task.awaited[0] != request.id:
             task.awaited = request.id, now
         return now - task.awaited[1] >= UNINTERRUPTED_COMMAND_S

@@ -107,7 +107,7 @@ class DirectWrites(ReplayedMeasurements):
         if outcome is None and not self._are_commands_retained():
             if method == "SetSetpoint" and self._is_in_effect(request):
                 return ""
-            self._fail(f"{text}: {self._too_old()}")
+            self.fail(f"{text}: {self._too_old()}")
         # An expired command has not started, and may be the one that switches an output off.
         return "" if self._failure or (outcome is not None and outcome.state == "expired") else id
 

@@ -52,7 +52,7 @@ class JournaledRun(TaskState):
                 "and commands into once()"
             )
             self._has_diverged = True
-            self._fail(
+            self.fail(
                 f"{DIVERGED}: {found} instead of "
                 f"{expected if isinstance(expected, str) else _label(expected)}{after}; {remedy}"
             )
@@ -115,7 +115,7 @@ class JournaledRun(TaskState):
                 step.number = last.number
                 step.repeats = last.repeats + 1
                 task.last = step
-        step.deadline = None if wait is None else self._lab._monotonic() + wait
+        step.deadline = None if wait is None else self._lab.monotonic() + wait
         return step
 
     def _check_commands_replayed(self, task: Task, found: str) -> None:
@@ -126,9 +126,9 @@ class JournaledRun(TaskState):
         """Pauses in a polling loop that an earlier process has left, until the readings must be
         good again after a takeover.
         """
-        task.polls_until = task.polls_until or self._lab._monotonic() + FIRST_READING_S
+        task.polls_until = task.polls_until or self._lab.monotonic() + FIRST_READING_S
         self._pause(POLL_EVERY_S)
-        return self._lab._monotonic() < task.polls_until
+        return self._lab.monotonic() < task.polls_until
 
     def _leave_journal(self, task: Task) -> None:
         """Ends the replay of a task. If it has left a polling loop early, it still waits for the
@@ -240,7 +240,7 @@ class JournaledRun(TaskState):
         step.replay["open"] = self._commands.record()
         is_frequent = (
             step.wait or 0
-        ) < SHORT_SLEEP_S and self._lab._monotonic() - self.journal.written_at < SHORT_SLEEP_S
+        ) < SHORT_SLEEP_S and self._lab.monotonic() - self.journal.written_at < SHORT_SLEEP_S
         # The end of a sleep also follows from its deadline.
         is_implied = step.state == "done" and step.repeats > 0
         self.journal.write(
@@ -251,7 +251,7 @@ class JournaledRun(TaskState):
     def _raise_if_failed(self, step: Step) -> None:
         if step.state == "failed":
             outcome = (
-                decode_outcome(step.replay["outcome"], self._lab._session.via)
+                decode_outcome(step.replay["outcome"], self._lab.session.via)
                 if "outcome" in step.replay
                 else None
             )

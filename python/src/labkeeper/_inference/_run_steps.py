@@ -37,7 +37,7 @@ class RunSteps(JournaledRun):
         self.activity = self._tasks.current().activity = f"waiting for {tag}"
         hold_seconds(lasting, timeout)
         step = self._wait("until", tag, None if timeout is None else seconds(timeout))
-        limits = ", ".join(f"{name}={float(limit)!r}" for name, limit in condition._limits.items())
+        limits = ", ".join(f"{name}={float(limit)!r}" for name, limit in condition.limits.items())
         if (
             (recorded := step.replay.setdefault("limits", limits)) != limits
             and not step.is_finished

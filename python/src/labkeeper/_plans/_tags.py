@@ -62,7 +62,8 @@ def read(session: Session, tag: str) -> Plan[Reading]:
         >>> lab.read("furnace/furnace-1/door_closed").label
         'closed'
     """
-    return (yield from read_with_poll(session, tag))[0]
+    reading, _ = yield from read_with_poll(session, tag)
+    return reading
 
 
 def read_with_poll(session: Session, tag: str) -> Plan[tuple[Reading, float]]:
@@ -71,7 +72,7 @@ def read_with_poll(session: Session, tag: str) -> Plan[tuple[Reading, float]]:
     found = {reading.tag: reading for reading in response.tags}
     readings = to_readings(selectors(tag), found)
     if tag not in readings:
-        raise _unknown_tag_error(tag)
+        raise no_such_tag_error(tag)
     return readings[tag], found[tag].poll_ms / 1e3
 
 
@@ -138,10 +139,8 @@ def watch(
 
     def open_stream(endpoint: str, attempt_timeout: float) -> Plan[tuple[str, Update]]:
         yield OpenStream(endpoint, _WATCH, request, attempt_timeout)
-        return endpoint, state.apply(
-            (yield from read_stream(_WATCH, attempt_timeout + READ_TIMEOUT_S / 2)),
-            is_new_stream=True,
-        )
+        messages = yield from read_stream(_WATCH, attempt_timeout + READ_TIMEOUT_S / 2)
+        return endpoint, state.apply(messages, is_new_stream=True)
 
     endpoint, update = yield from nodes.with_failover(open_stream, session.until())
     if must_exist:
@@ -150,7 +149,8 @@ def watch(
         yield Emit(update)
         try:
             while not (yield from nodes.switch_if_partitioned(endpoint)):
-                update = state.apply((yield from read_stream(_WATCH, READ_TIMEOUT_S)))
+                messages = yield from read_stream(_WATCH, READ_TIMEOUT_S)
+                update = state.apply(messages)
                 if update or update.removed or idle:
                     yield Emit(update)
         except (TransportError, Refusal):
@@ -298,11 +298,11 @@ def ramp_of(message: Message) -> RampStatus | None:
 def _check_named_tags_exist(globs: list[str], found: Readings) -> None:
     for tag in globs:
         if tag not in found and not is_glob(tag):
-            raise _unknown_tag_error(tag)
+            raise no_such_tag_error(tag)
     warn_of_unmatched_globs(globs, found)
 
 
-def _unknown_tag_error(tag: str) -> Rejected:
+def no_such_tag_error(tag: str) -> Rejected:
     return unknown_tag_error(tag, "Use segment/device/tag; lab.get('**') lists all tags.")
 
 

@@ -95,7 +95,7 @@ def until(
         while reading is None or clock() < deadline:
             if isinstance(step, Emit):
                 if tag in step.item.removed:
-                    raise _tags._unknown_tag_error(tag)
+                    raise _tags.no_such_tag_error(tag)
                 current = newest.update(step.item.get(tag), session.nodes.clock.now())
                 if current is not None and (tag in step.item or current is not reading):
                     reading = current
@@ -111,10 +111,10 @@ def until(
                         reading = new
 
                 counts = is_met and poll.has_arrived
-                if reading is not None and (
-                    yield from _has_lasted(session, endpoint, hold, reading, counts)
-                ):
-                    return reading
+                if reading is not None:
+                    has_lasted = yield from _has_lasted(session, endpoint, hold, reading, counts)
+                    if has_lasted:
+                        return reading
                 step = next(watch)
                 continue
             if isinstance(step, OpenStream):
@@ -217,13 +217,13 @@ class Condition:
         below: float | None,
     ) -> None:
         given = {"near": near, "within": within, "above": above, "below": below}
-        self._limits = {name: limit for name, limit in given.items() if limit is not None}
+        self.limits = {name: limit for name, limit in given.items() if limit is not None}
         if holds is not None and not callable(holds):
             raise TypeError(
                 f"the condition must be a function, such as `lambda value: value == {holds!r}`; or "
                 "use near=, above= or below="
             )
-        for name, limit in self._limits.items():
+        for name, limit in self.limits.items():
             if not isinstance(limit, numbers.Real) or math.isnan(limit):
                 raise TypeError(f"{name}={limit!r}: expected a plain number in the tag's unit")
         if (near is None) != (within is None) or (within is not None and within < 0):
@@ -248,12 +248,12 @@ class Condition:
         value: Any = reading.value
         if not reading.is_good or value is None:
             return False
-        if self._limits and isinstance(value, str):
+        if self.limits and isinstance(value, str):
             raise TypeError(
                 f"{reading.tag} is not a number: pass a function instead of "
-                f"{', '.join(self._limits)}"
+                f"{', '.join(self.limits)}"
             )
-        if self._holds is None and not self._limits:
+        if self._holds is None and not self.limits:
             return bool(value) and value == value  # NaN is not equal to itself.
         return bool(
             (self._near is None or self._near - self._within <= value <= self._near + self._within)
@@ -263,7 +263,7 @@ class Condition:
         )
 
     def __str__(self) -> str:
-        parts = [f"{name} {limit}" for name, limit in self._limits.items()] + [
+        parts = [f"{name} {limit}" for name, limit in self.limits.items()] + [
             "that meets the condition"
         ] * (self._holds is not None)
         return ", ".join(parts) or "that is true"

@@ -80,7 +80,7 @@ class CommandSteps(OutputClaims):
         if not self._is_calling or threading.current_thread() is not self._thread:
             return None
         if self._claim(tag, value) is Claim.SKIP:
-            return Outcome("", tag, value, "cancelled", _via=self._lab._session.via)
+            return Outcome("", tag, value, "cancelled", _via=self._lab.session.via)
         return None
 
     def run_action(
@@ -130,7 +130,7 @@ class CommandSteps(OutputClaims):
         return outcome.result
 
     def _follow(self, call: Callable[[], Outcome]) -> Outcome:
-        self._interruptible_from = self._lab._monotonic() + UNINTERRUPTED_COMMAND_S
+        self._interruptible_from = self._lab.monotonic() + UNINTERRUPTED_COMMAND_S
         try:
             return retry(call, self._pause)
         finally:

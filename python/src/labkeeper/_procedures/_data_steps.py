@@ -63,10 +63,10 @@ class DataSteps(SequencedRun):
 
     @cached_property
     def _comparison(self) -> RowComparison:
-        session = self._lab._session
+        session = self._lab.session
         id = self.record.id
         return RowComparison(
-            lambda row: self._lab._execute(
+            lambda row: self._lab.execute_plan(
                 read_rows(session, id, first_row=row, without_arrays=True)
             )
         )
@@ -76,7 +76,7 @@ class DataSteps(SequencedRun):
         each = [readings] if isinstance(readings, Reading) else list(readings.values())
         times = [reading.time.timestamp() for reading in each if reading.time]
         self._replayed_time_s = max(times, default=None)
-        self._lab._session.setpoints.last_unsettled = each[0].unsettled if each else ()
+        self._lab.session.setpoints.last_unsettled = each[0].unsettled if each else ()
 
     def _step_number(self) -> tuple[bool, int]:
         return self._log.is_in_cleanup, self._log.count + len(self._unrecorded)
@@ -107,7 +107,7 @@ class DataSteps(SequencedRun):
         return buffer is not None and needed <= buffer.acknowledged
 
     def _load_array(self, row: int, column: str) -> Any:
-        session = self._lab._session
+        session = self._lab.session
         page = self._persist(lambda: read_rows(session, self.record.id, first_row=row, limit=1))
         return RunData([(page.page_rows, page.columns)])[column][0]
 
@@ -123,7 +123,7 @@ class DataSteps(SequencedRun):
 
     def record_row(self, row: Mapping[str, Any]) -> None:
         with self._entering("self.record()"):
-            unsettled = self._lab._session.setpoints.take_unsettled()
+            unsettled = self._lab.session.setpoints.take_unsettled()
             self._row_calls += 1
             self._slept_s = 0.0
             self._rows_check = zlib.crc32(repr(sorted(row, key=str)).encode(), self._rows_check)
@@ -191,6 +191,6 @@ class DataSteps(SequencedRun):
         except ValueError as error:
             # The journal names this row, so no other row may take its number.
             if has_arrays:
-                self._fail(f"a measured array cannot be recorded: {error}")
+                self.fail(f"a measured array cannot be recorded: {error}")
             raise
         self._send_rows_if_due(buffer)

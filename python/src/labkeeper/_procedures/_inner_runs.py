@@ -51,21 +51,21 @@ class InnerRuns(SequencedRun):
             try:
                 self._lab.stop_run(run, reason=f"its caller, run {self.record.id}, has ended")
             except LabError as error:
-                self._fail(f"the inner run {run} cannot be stopped: {error}")
+                self.fail(f"the inner run {run} cannot be stopped: {error}")
                 are_stopping = False
         return are_stopping
 
     def _await_inner_runs(self) -> None:
         """Their cleanups must not overlap this run's, which then gets its full time."""
         timeout_s = seconds(self._program.cleanup_timeout)
-        deadline = self._lab._monotonic() + timeout_s
+        deadline = self._lab.monotonic() + timeout_s
 
         while runs := self.journal.read_local_status().inner_runs:
             self.activity = f"waiting for the cleanup of run {runs[0]}"
-            if self._lab._monotonic() >= deadline:
-                self._fail(f"the inner run {runs[0]} has not ended within the cleanup_timeout")
+            if self._lab.monotonic() >= deadline:
+                self.fail(f"the inner run {runs[0]} has not ended within the cleanup_timeout")
                 break
-            self._lab._pause(POLL_EVERY_S)
+            self._lab.pause_at_most(POLL_EVERY_S)
 
         if self._cleanup_deadline is not None:
-            self._cleanup_deadline = self._lab._monotonic() + timeout_s
+            self._cleanup_deadline = self._lab.monotonic() + timeout_s

@@ -53,7 +53,7 @@ class OtherSteps(SequencedRun):
                 else:
                     # A new process may repeat it, which saves a commit.
                     step = self._log.put(entry, wait=wait)
-                    step.deadline = self._lab._monotonic() + wait
+                    step.deadline = self._lab.monotonic() + wait
                 self._await_deadline(step)
             self._journal_end(entry)
 
@@ -85,8 +85,8 @@ class OtherSteps(SequencedRun):
                 sleep(duration_s)
                 return
 
-            end = self._lab._monotonic() + duration_s
-            while (left := end - self._lab._monotonic()) > 0:
+            end = self._lab.monotonic() + duration_s
+            while (left := end - self._lab.monotonic()) > 0:
                 self._pause(left)
 
     def note_clock_read(self, function: str) -> None:
@@ -102,7 +102,7 @@ class OtherSteps(SequencedRun):
     ) -> Any:
         hold_seconds(lasting, timeout)
         wait = None if timeout is None else seconds(timeout)
-        limits = {name: float(limit) for name, limit in condition._limits.items()}
+        limits = {name: float(limit) for name, limit in condition.limits.items()}
 
         with self._entering("self.until()"):
             entry = self._reach("until", tag, [tag, limits])

@@ -92,7 +92,7 @@ class OutputClaims(SequencedRun):
                 self._pause(POLL_EVERY_S)
         finally:
             self.awaited_output = ""
-        self._lab._pause(POLL_EVERY_S)
+        self._lab.pause_at_most(POLL_EVERY_S)
 
     def _claim_for_cleanup(self, tag: str, value: Any) -> Claim:
         """It asks also for an output that the run holds, because another run may share it.

@@ -59,7 +59,7 @@ class ProcedureRun(CommandSteps, ReadSteps, OtherSteps, InnerRuns):
         self._earlier_threads = set(threading.enumerate()) - {self._thread}
         self._sent_in_call: set[str] = set()
         """The ids of the commands that a function is sending."""
-        self.progress = Progress(lab._monotonic, self._is_replaying)
+        self.progress = Progress(lab.monotonic, self._is_replaying)
 
     @property
     def has_axes(self) -> bool:
@@ -90,7 +90,11 @@ class ProcedureRun(CommandSteps, ReadSteps, OtherSteps, InnerRuns):
         if not self._log.stored_count and (ending := self._await_declared_outputs()):
             return ending
 
-        self._cause, report = ("", "") if skips_run else self._call(self._procedure.run, "run")
+        if skips_run:
+            self._cause = ""
+            report = ""
+        else:
+            self._cause, report = self._call(self._procedure.run, "run")
         if start := self._log.stored_cleanup_start:
             # The error may have come from outside the steps, so that the replay has not raised it.
             self._cause = start.replay["cause"] or self._cause
@@ -125,7 +129,9 @@ class ProcedureRun(CommandSteps, ReadSteps, OtherSteps, InnerRuns):
         """Only a run that records again must have its rows, so they may be out of reach."""
         if self._has_rows():
             with contextlib.suppress(LabError):
-                found = self._lab._execute(read_rows(self._lab._session, self.record.id, limit=0))
+                found = self._lab.execute_plan(
+                    read_rows(self._lab.session, self.record.id, limit=0)
+                )
                 self._last_position = json.loads(found.position or "null")
 
         if isinstance(self._last_position, dict) and "format" not in self._last_position:
@@ -138,7 +144,7 @@ class ProcedureRun(CommandSteps, ReadSteps, OtherSteps, InnerRuns):
             return {"skips_run": True}
 
         place = self._log.stored_count
-        notes: dict[str, Any] = {"crashed_at": place} if self._program._hello.follows_crash else {}
+        notes: dict[str, Any] = {"crashed_at": place} if self._hello.follows_crash else {}
         if sum(each.get("crashed_at") == place for each in (*earlier, notes)) < CRASHES_MAX:
             return notes
 
@@ -149,7 +155,7 @@ class ProcedureRun(CommandSteps, ReadSteps, OtherSteps, InnerRuns):
             return notes
 
         # A replay would reach the same code, so only the cleanup is called.
-        self._fail(
+        self.fail(
             f"the process has crashed or hung {CRASHES_MAX} times after step {place}; "
             f"{CRASH_REMEDY}"
         )
@@ -217,7 +223,7 @@ class ProcedureRun(CommandSteps, ReadSteps, OtherSteps, InnerRuns):
                 self.warn_of_live_read(_STREAMS[method])
         elif is_in_thread and method == "GetRunRecord":
             self._interrupt_wait_for(_types(call.method)[0].FromString(call.request).id)
-        elif method == "GetCommand" and self._lab._monotonic() >= self._interruptible_from:
+        elif method == "GetCommand" and self._lab.monotonic() >= self._interruptible_from:
             self._check_deadline()
         elif method in ("SetSetpoint", "RunAction", "SteerRamp", "CancelCommand"):
             request = _types(call.method)[0].FromString(call.request)

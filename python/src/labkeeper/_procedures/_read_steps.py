@@ -34,7 +34,7 @@ class ReadSteps(DataSteps):
     def elapsed(self) -> float:
         def read() -> float:
             # A correction of the site time between two processes moves the start.
-            elapsed_s = self._lab._monotonic() - self.journal.started_at
+            elapsed_s = self._lab.monotonic() - self.journal.started_at
             return max(round(elapsed_s, _ELAPSED_DECIMALS), self._elapsed_s)
 
         with self._entering("self.elapsed()"):
@@ -86,7 +86,7 @@ class ReadSteps(DataSteps):
             return
 
         self._log.put(entry)
-        if self._lab._monotonic() - self.journal.written_at >= _SAVE_EVERY_S:
+        if self._lab.monotonic() - self.journal.written_at >= _SAVE_EVERY_S:
             self._log.save()
 
     def _to_data(self, name: str, result: Any) -> Any:
@@ -123,4 +123,4 @@ class ReadSteps(DataSteps):
             encoded = data["all"]
 
         self._previous_results[key] = encoded
-        return _client_results.decode(encoded, self._lab._session.via)
+        return _client_results.decode(encoded, self._lab.session.via)

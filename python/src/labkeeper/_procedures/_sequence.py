@@ -83,7 +83,7 @@ class SequencedRun(BaseRun):
         """The duration of the plain sleeps since the last step or row."""
         self._is_calling = False
         """Whether the function of `call` is running."""
-        self._table = ReplayTable(lab._session, self.record.id, self.journal.attempt, self._persist)
+        self._table = ReplayTable(lab.session, self.record.id, self.journal.attempt, self._persist)
         self._has_lost_table = False
 
     @property
@@ -109,7 +109,7 @@ class SequencedRun(BaseRun):
 
     def _lose_table(self, error: LabError) -> None:
         self._has_lost_table = True
-        self._fail(f"the arrays that a replay needs cannot be stored: {error}")
+        self.fail(f"the arrays that a replay needs cannot be stored: {error}")
 
     @contextlib.contextmanager
     def _entering(self, method: str) -> Iterator[None]:
@@ -215,7 +215,7 @@ class SequencedRun(BaseRun):
 
         tags = [measurement.unrecorded_tag() for measurement in measurements]
         if tag := next(filter(None, tags), ""):
-            self._fail(
+            self.fail(
                 f"the array of {tag} was not recorded, so a replay could not return it; pass its "
                 "reading to the next self.record(), or run `labkeeper cluster level raise`"
             )
@@ -235,7 +235,7 @@ class SequencedRun(BaseRun):
         place = f"step {self._log.count + 1}"
         if self._log.is_in_cleanup:
             place += " of the cleanup"
-        self._fail(
+        self.fail(
             f"{DIVERGED}: {place} is {found}, but the journal has {expected}, or other rows before "
             "it; get the time from self.elapsed(), and random numbers and other inputs through "
             "self.call()"
@@ -285,7 +285,7 @@ class SequencedRun(BaseRun):
 
         step = self._log.put(entry, wait=wait)
         self._log.save()
-        step.deadline = None if wait is None else self._lab._monotonic() + wait
+        step.deadline = None if wait is None else self._lab.monotonic() + wait
 
         # The write may have shown that the run is suspended, or that its rows are lost.
         self._wait_after_outage()
@@ -316,7 +316,7 @@ class SequencedRun(BaseRun):
 
         error: Exception | None
         if "outcome" in entry.data:
-            error = decode_outcome(entry.data["outcome"], self._lab._session.via).error
+            error = decode_outcome(entry.data["outcome"], self._lab.session.via).error
         else:
             error = decode_error(entry.data["error"])
         assert error is not None

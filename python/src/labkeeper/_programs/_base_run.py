@@ -150,7 +150,7 @@ class BaseRun(RunRows, RunWaits):
         report = tail(report, RESULT_BYTES_MAX)
         self.journal.flush()
         rows, counts = self._final_rows()
-        self.record.store_end(self._program._hello.device, report, rows=rows, counts=counts)
+        self.record.store_end(self._hello.device, report, rows=rows, counts=counts)
         self.journal.end(state, counts.added_to(failure), report)
 
     def _await_commands(self, *, is_stopped: bool, has_failed: bool) -> bool:
@@ -165,9 +165,9 @@ class BaseRun(RunRows, RunWaits):
                 # A ramp or a move continues after a stop. Only that of a cleanup is followed, and
                 # never delays an alarm.
                 unstarted = [command for command in pending if not command.has_started]
-                is_late = self._lab._monotonic() >= self._begin_stop()
+                is_late = self._lab.monotonic() >= self._begin_stop()
                 if is_late and unstarted:
-                    self._fail(
+                    self.fail(
                         f"{unstarted[0].tag} was not written within the cleanup_timeout; check the "
                         "device"
                     )
@@ -180,17 +180,17 @@ class BaseRun(RunRows, RunWaits):
                     )
                 ):
                     break
-            self._lab._pause(POLL_EVERY_S)
+            self._lab.pause_at_most(POLL_EVERY_S)
         return is_stopped
 
     def _own_node(self) -> str:
         """Returns the name of the node that runs this process. It is empty on the bench."""
-        status = self._lab._session.nodes.status
+        status = self._lab.session.nodes.status
         return next(
             (
                 node.name
                 for node in (status.nodes if status else ())
-                if node.grpc == self._program._hello.endpoint
+                if node.grpc == self._hello.endpoint
             ),
             "",
         )

@@ -34,7 +34,7 @@ class JournaledHold:
         # The steps of a procedure can share a number.
         self._key = f"{step.number}.{step.repeats}" if step.repeats else str(step.number)
         self._paths = [device, tag]
-        self._timer = lab._hold_timer(lasting_s, tag)
+        self._timer = lab.hold_timer(lasting_s, tag)
         self._is_journaled = step.number >= 0
         self._epoch: int | None = None
         self._checked_at = -math.inf
@@ -43,8 +43,8 @@ class JournaledHold:
         # A full journal may have ignored the end of the hold.
         if stored and self._stored_since is not None and is_same_code and journal.is_complete:
             before = [Grant(*grant) for grant in stored["grants"]]
-            after = lab._read_grants(self._paths)
-            is_recent = 0 <= lab._monotonic() - stored["observed"] <= CORRECTION_GAP_MAX_S
+            after = lab.read_grants(self._paths)
+            is_recent = 0 <= lab.monotonic() - stored["observed"] <= CORRECTION_GAP_MAX_S
             if (
                 is_recent
                 and is_only_time_corrected(before, after)
@@ -54,17 +54,17 @@ class JournaledHold:
 
     def update(self, reading: Reading, is_met: bool) -> bool:
         """Records a reading, and returns whether the condition has lasted long enough."""
-        now = self._lab._monotonic()
+        now = self._lab.monotonic()
         timer = self._timer
         if timer.needs_grants(reading.quality):
-            timer.observe(self._lab._read_grants(self._paths), now)
+            timer.observe(self._lab.read_grants(self._paths), now)
         if timer.update(is_met, now, reading.quality):
             return True
         if self._stored_since not in (None, timer.since):
             self._stored_since = None
             self._journal.write_hold(self._key, None)
         if is_met and now - self._checked_at >= _STORE_EVERY_S:
-            grants = self._lab._read_grants(self._paths)
+            grants = self._lab.read_grants(self._paths)
             self._checked_at = now
             timer.observe(grants, now)
             # With another epoch, this process is about to be killed. The next one needs the grants

@@ -22,6 +22,7 @@ from .._plans._new_poll import NewPoll
 from .._plans._set_and_measure import raise_after_write
 from .._plans._tags import read_with_poll
 from .._rpc._core import Call, OpenStream, Plan
+from .._rpc._session import Session
 from .._rpc._wire import Message, pb
 from ..errors import InDoubt, LabError, Rejected, StillGoing, Unreachable
 from ..types import Outcome, Reading
@@ -165,27 +166,35 @@ class ProgramLab(Lab):
         """Whether the calling thread is inside a client, and not in the program's own code."""
         return getattr(_client_calls, "depth", 0) > 0
 
-    def _monotonic(self) -> float:
+    @property
+    def session(self) -> Session:
+        """The first argument of the plans that a run sends through this client."""
+        return self._session
+
+    def execute_plan(self, plan: Plan[T]) -> T:
+        return self._execute(plan)
+
+    def monotonic(self) -> float:
         with _inside_client():
             return self._session.nodes.clock.monotonic()
 
-    def _pause(self, seconds: float) -> None:
+    def pause_at_most(self, seconds: float) -> None:
         """Waits for `seconds`, or for less. The caller checks for a stop, and calls again."""
         time.sleep(min(seconds, POLL_EVERY_S))
 
-    def _pause_between_polls(self, seconds_max: float) -> None:
-        self._pause(seconds_max)
+    def pause_between_polls(self, seconds_max: float) -> None:
+        self.pause_at_most(seconds_max)
 
-    def _new_poll(self) -> NewPoll:
+    def new_poll(self) -> NewPoll:
         return NewPoll()
 
-    def _hold_timer(self, lasting_s: float, tag: str) -> HoldTimer:
+    def hold_timer(self, lasting_s: float, tag: str) -> HoldTimer:
         return HoldTimer(
             lasting_s,
             lasting_s and retry(lambda: self._execute(read_with_poll(self._session, tag)))[1],
         )
 
-    def _read_grants(self, paths: list[str]) -> list[Grant]:
+    def read_grants(self, paths: list[str]) -> list[Grant]:
         return grants_of(
             retry(lambda: self._execute(self._session.call("ClusterService/GetClusterStatus"))),
             paths,
@@ -309,8 +318,8 @@ def read_last_run(lab: ProgramLab, device: str) -> Message:
     """
     try:
         return retry(
-            lambda: lab._execute(
-                lab._session.call("RunService/GetRun", device=device, limit=1, linearizable=True)
+            lambda: lab.execute_plan(
+                lab.session.call("RunService/GetRun", device=device, limit=1, linearizable=True)
             )
         )
     except Rejected as error:
@@ -350,7 +359,7 @@ class Journal:
         self.is_stored = self.is_full = self.is_suspended = False
         self.has_step_paused = False
         """Whether a step has waited for a user, and the run's warning does not say so yet."""
-        self.written_at = self.started_at = lab._monotonic()
+        self.written_at = self.started_at = lab.monotonic()
         self.feature_level = 0
         """The site's level when this process took the run. It is 0 at a node before version 0.6."""
         try:
@@ -425,7 +434,7 @@ class Journal:
         while (status := self._read(device=self._identity["device"], limit=1)).suspended:
             self.has_step_paused |= status.paused
             on_poll()
-            self._lab._pause(POLL_EVERY_S)
+            self._lab.pause_at_most(POLL_EVERY_S)
         self.is_suspended = False
         return True
 
@@ -521,25 +530,25 @@ class Journal:
             exit_process(f"the program cannot write its run journal: {error}")
 
     def _append(self, **fields: Any) -> Message:
-        session = self._lab._session
+        session = self._lab.session
         fields |= self._identity | {"actor": session.actor}
         response = retry(
-            lambda: self._lab._execute(
+            lambda: self._lab.execute_plan(
                 session.nodes.call("RunService/AppendRun", fields, session.until(), is_write=True)
             )
         )
 
-        self.written_at = self._lab._monotonic()
+        self.written_at = self._lab.monotonic()
         self.is_full = response.full
         self.is_suspended = response.suspended
         return response
 
     def _read(self, **fields: Any) -> Message:
-        plan = partial(self._lab._session.call, "RunService/GetRun", **fields)
-        return retry(lambda: self._lab._execute(plan()))
+        plan = partial(self._lab.session.call, "RunService/GetRun", **fields)
+        return retry(lambda: self._lab.execute_plan(plan()))
 
     def _clock_offset(self, response: Message) -> float:
-        return float(self._lab._monotonic() - response.time_unix_ns / 1e9)
+        return float(self._lab.monotonic() - response.time_unix_ns / 1e9)
 
     def _load(self, device: str, offset: float) -> None:
         """Reads all steps. `offset` converts the site time to the monotonic clock."""

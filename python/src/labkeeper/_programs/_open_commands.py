@@ -69,7 +69,7 @@ class OpenCommands:
             for id, (origin, flag, *tag) in origins.items()
         }
         for id, command in self._open.items():
-            lab._session.setpoints.adopt(id, command.tag)
+            lab.session.setpoints.adopt(id, command.tag)
 
     def record(self) -> list[Any]:
         """Returns the data from which the next process continues."""
@@ -128,11 +128,11 @@ class OpenCommands:
             self.discard(outcome.id)
 
     def is_due(self) -> bool:
-        return self._lab._monotonic() >= self._checked_at + _CHECK_EVERY_S
+        return self._lab.monotonic() >= self._checked_at + _CHECK_EVERY_S
 
     def check(self) -> list[OpenCommand]:
         """Asks the site, and returns the commands that have failed or have not ended."""
-        self._checked_at = self._lab._monotonic()
+        self._checked_at = self._lab.monotonic()
         for id, command in self._open.copy().items():
             if not command.has_failed and self._has_ended_well(id, command):
                 self.discard(id)
@@ -156,7 +156,7 @@ class OpenCommands:
     def _has_ended_well(self, id: str, command: OpenCommand) -> bool:
         try:
             outcome, is_final, command.is_action_running = retry(
-                lambda: self._lab._execute(_commands.status(self._lab._session, id))
+                lambda: self._lab.execute_plan(_commands.status(self._lab.session, id))
             )
         except Rejected as error:
             if error.code != _commands.UNKNOWN_COMMAND:

@@ -45,11 +45,11 @@ class RunOutputs(RunState):
         """
         delay = Delay.NONE
         if not self._relies_on_outputs():
-            self._lab._session.setpoints.changed = ()
+            self._lab.session.setpoints.changed = ()
             return delay
 
         silence_max_s = _SILENCE_MAX_S if timeout is None else seconds(timeout)
-        silent_since = self._lab._monotonic()
+        silent_since = self._lab.monotonic()
         while True:
             status = self.journal.read_status()
             needs_outputs = self._program.pause_when_forced
@@ -59,7 +59,7 @@ class RunOutputs(RunState):
                 break
 
             is_only_silent = not (forced or status.suspended)
-            if is_only_silent and self._lab._monotonic() - silent_since >= silence_max_s:
+            if is_only_silent and self._lab.monotonic() - silent_since >= silence_max_s:
                 self.unconfirmed_output = ""
                 raise Unreachable(
                     f"{status.unconfirmed_output} has not responded for {silence_max_s:g} s, so it "
@@ -89,7 +89,7 @@ class RunOutputs(RunState):
                 self.journal.refresh_suspension()
 
             if not is_only_silent:
-                silent_since = self._lab._monotonic()
+                silent_since = self._lab.monotonic()
 
         self._note_changed_outputs(status)
         is_reasserted = self._note_reassertion(status.reassertion_index)
@@ -99,7 +99,7 @@ class RunOutputs(RunState):
         self.forced_output = ""
         if delay is not Delay.NONE:
             self._check_stop()
-        self._outputs_checked_at = self._lab._monotonic()
+        self._outputs_checked_at = self._lab.monotonic()
         return delay
 
     def _check_outputs(self) -> None:
@@ -112,7 +112,7 @@ class RunOutputs(RunState):
         return bool(self.record.id) and self.journal.feature_level >= LEVEL_WITH_OUTPUTS
 
     def _note_changed_outputs(self, status: Message) -> None:
-        self._lab._session.setpoints.changed = tuple(sorted(status.changed_outputs))
+        self._lab.session.setpoints.changed = tuple(sorted(status.changed_outputs))
         for tag, change in sorted(status.changed_outputs.items()):
             self.record.warn_once(f"another client changed {tag} during the run", f" ({change})")
 

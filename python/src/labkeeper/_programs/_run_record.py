@@ -39,12 +39,12 @@ class ProgramRecord:
         self.store_settings()
 
     def store_settings(self) -> None:
-        self._store("the settings", store_settings(self._lab._session, self.id))
+        self._store("the settings", store_settings(self._lab.session, self.id))
 
     def store_end(self, program: str, traceback: str, rows: int, counts: RowCounts) -> None:
         if not self.id:
             return
-        self._store("the steps", store_journal(self._lab._session, self.id, program, traceback))
+        self._store("the steps", store_journal(self._lab.session, self.id, program, traceback))
         if rows:
             self._report(rows=rows)
 
@@ -54,13 +54,13 @@ class ProgramRecord:
 
     def _store(self, what: str, plan: Plan[None]) -> None:
         try:
-            self._lab._execute(plan)
+            self._lab.execute_plan(plan)
         except LabError as error:
             self.warn(f"{what} were not stored: {error}")
 
     def _report(self, **fields: Any) -> None:
         try:
-            retry(lambda: self._lab._execute(report_run(self._lab._session, self.id, **fields)))
+            retry(lambda: self._lab.execute_plan(report_run(self._lab.session, self.id, **fields)))
         except Rejected as error:
             # The journal reports a lack of permissions.
             if "parameters" in fields:

@@ -40,7 +40,7 @@ _thread = threading.local()
 def recording_run() -> RunRows | None:
     """Returns the run that the calling thread executes, if the site stores its rows."""
     run: RunRows | None = getattr(_thread, "run", None)
-    return run if run and run._has_rows() and run._program._active_run is run else None
+    return run if run and run.is_recording() else None
 
 
 class RunRows(RunOutputs):
@@ -56,7 +56,7 @@ class RunRows(RunOutputs):
         self.journal.before_write = self._before_journal_write
         _thread.run = self
 
-        self._lab._session.setpoints.clear_marks()
+        self._lab.session.setpoints.clear_marks()
 
     @abstractmethod
     def record_row(self, row: Mapping[str, Any]) -> None:
@@ -68,7 +68,7 @@ class RunRows(RunOutputs):
         check_on_bad_reading(self._program.on_bad_reading)
         return to_cells(
             row,
-            time_s or self._lab._session.nodes.clock.now(),
+            time_s or self._lab.session.nodes.clock.now(),
             on_bad_reading=self._program.on_bad_reading,
             unsettled=unsettled,
         )
@@ -78,7 +78,7 @@ class RunRows(RunOutputs):
         only the program could obtain them again.
         """
         # A loop that records the points of one trace must not send a request for each.
-        is_check_due = self._lab._monotonic() - self._outputs_checked_at >= POLL_EVERY_S
+        is_check_due = self._lab.monotonic() - self._outputs_checked_at >= POLL_EVERY_S
         return self._await_outputs(self._warn_of_dropped_row) if is_check_due else Delay.NONE
 
     def _warn_of_doubtful_row(self, delay: Delay) -> None:
@@ -90,18 +90,18 @@ class RunRows(RunOutputs):
 
     def _add_row(self, buffer: RowBuffer, cells: dict[str, Cell], position: object) -> None:
         # The outputs were checked after the values had been converted.
-        mark_unsettled(cells, self._lab._session.setpoints.changed)
+        mark_unsettled(cells, self._lab.session.setpoints.changed)
 
         with self._rows_lock:
             for name in buffer.columns_to_read(cells):
-                read = partial(read_column, self._lab._session, self.record.id, name)
+                read = partial(read_column, self._lab.session, self.record.id, name)
                 buffer.note_integers(name, self._persist(read))
 
             buffer.add(cells)
             buffer.position = json.dumps(position)
 
     def _send_rows_if_due(self, buffer: RowBuffer) -> None:
-        if buffer.batches or self._lab._monotonic() - self._rows_sent_at >= SEND_EVERY_S:
+        if buffer.batches or self._lab.monotonic() - self._rows_sent_at >= SEND_EVERY_S:
             self.flush_rows()
             self._check_stop()
 
@@ -130,12 +130,12 @@ class RunRows(RunOutputs):
                 while buffer.batches:
                     self._append(buffer.batches[0])
                     buffer.acknowledge()
-                    self._rows_sent_at = self._lab._monotonic()
+                    self._rows_sent_at = self._lab.monotonic()
             except LabError as error:
                 self._has_lost_rows = True
                 failure = f"the rows from {buffer.acknowledged} on cannot be stored: {error}"
         if failure:
-            self._fail(failure)
+            self.fail(failure)
 
     def _row_count(self) -> int:
         return (
@@ -151,16 +151,20 @@ class RunRows(RunOutputs):
         if not self._is_resumed or not self._has_rows() or self._has_lost_rows:
             return self._row_count(), RowCounts()
 
-        session = self._lab._session
+        session = self._lab.session
         id = self.record.id
         try:
-            found = self._lab._execute(read_rows(session, id, limit=0))
-            counts = self._lab._execute(count_stored_rows(session, id, found.columns))
+            found = self._lab.execute_plan(read_rows(session, id, limit=0))
+            counts = self._lab.execute_plan(count_stored_rows(session, id, found.columns))
         except LabError as error:
             if id:
                 self.record.warn(f"the rows were not counted: {error}")
             return self._row_count(), RowCounts()
         return max(found.row_count, self._row_count()), counts
+
+    def is_recording(self) -> bool:
+        """Whether the site stores this run's rows, and it is still its program's current run."""
+        return self._has_rows() and self._program._active_run is self
 
     def _has_rows(self) -> bool:
         return bool(self.record.id) or self._lab.has_rows_without_record
@@ -177,7 +181,7 @@ class RunRows(RunOutputs):
                 self._buffer = self._take_over_rows() if self._is_resumed else RowBuffer()
             except LabError as error:
                 self._has_lost_rows = True
-                self._fail(
+                self.fail(
                     f"the rows that were recorded before the takeover are not available: {error}"
                 )
                 self._check_stop()
@@ -187,7 +191,7 @@ class RunRows(RunOutputs):
         needed = self._journaled_rows(self.journal.steps)
 
         def read() -> Plan[Message]:
-            found = yield from read_rows(self._lab._session, self.record.id, limit=0)
+            found = yield from read_rows(self._lab.session, self.record.id, limit=0)
             if found.row_count < needed:
                 raise Unreachable(
                     f"the nodes that respond have {found.row_count} of {needed} rows",
@@ -203,29 +207,29 @@ class RunRows(RunOutputs):
         if found.position:
             self._stored_position = json.loads(found.position)
         counts = self._persist(
-            lambda: count_stored_rows(self._lab._session, self.record.id, found.columns)
+            lambda: count_stored_rows(self._lab.session, self.record.id, found.columns)
         )
         return RowBuffer(found.row_count, found.columns, counts)
 
     def _append(self, batch: RowBatch) -> None:
         self._persist(
-            lambda: append_rows(self._lab._session, self.record.id, self._rows_attempt, batch)
+            lambda: append_rows(self._lab.session, self.record.id, self._rows_attempt, batch)
         )
 
     def _persist(self, plan: Callable[[], Plan[T]]) -> T:
         """Retries a plan. A stop ends the retries, because the cleanup must not wait for them."""
-        deadline = self._lab._monotonic() + _WAIT_MAX_S
+        deadline = self._lab.monotonic() + _WAIT_MAX_S
         while True:
             try:
-                return self._lab._execute(plan())
+                return self._lab.execute_plan(plan())
             except (InDoubt, Unreachable):
                 if (
-                    self._lab._monotonic() >= deadline
+                    self._lab.monotonic() >= deadline
                     or self._cleanup_deadline is not None
                     or not self._program.running
                 ):
                     raise
-            self._lab._pause(POLL_EVERY_S)
+            self._lab.pause_at_most(POLL_EVERY_S)
 
     @staticmethod
     def _journaled_rows(steps: list[Step]) -> int:

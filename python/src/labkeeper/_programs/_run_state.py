@@ -89,8 +89,9 @@ class RunState(ABC):
         self._lab = lab
         self._id = id
         self._is_resumed = is_resumed
-        self._code = truncate(f"{program._hello.digest} {type(program).__name__}", NAME_BYTES_MAX)
-        self.journal = Journal(lab, program._hello.device, id, self._code, is_resumed=is_resumed)
+        self._hello = program._hello
+        self._code = truncate(f"{self._hello.digest} {type(program).__name__}", NAME_BYTES_MAX)
+        self.journal = Journal(lab, self._hello.device, id, self._code, is_resumed=is_resumed)
         self.record = ProgramRecord(lab, self.journal.record)
         self._kept: dict[str, Value] = {}
         self._commands = OpenCommands(lab, self.journal.steps)
@@ -139,20 +140,20 @@ class RunState(ABC):
             return
         self.record.store_start(self._kept)
         if unknown := sorted(self.record.parameters.keys() - parameters.keys()):
-            self._fail(f"{unknown[0]} is not a kept tag, so it cannot be a parameter of a start")
+            self.fail(f"{unknown[0]} is not a kept tag, so it cannot be a parameter of a start")
 
         # The site refuses such a start, unless its configuration lacks the key `duration`.
         for name, member in members(type(self._program)).items():
             text = self._kept.get(name)
             if member.keys.get("duration") and isinstance(text, str) and not is_duration(text):
-                self._fail(f"{name} is {text!r}, which is not a duration such as 90s or 1.5h")
+                self.fail(f"{name} is {text!r}, which is not a duration such as 90s or 1.5h")
 
             # The site knows a list or an `Enum` only as a text.
             if isinstance(member, Kept) and name in self._kept:
                 try:
                     member._typed(self._kept[name])
                 except DeviceError as error:
-                    self._fail(str(error))
+                    self.fail(str(error))
 
     def _check_commands(self) -> list[OpenCommand]:
         """Fails the run if a command has failed unseen. Returns the commands that have not
@@ -166,14 +167,14 @@ class RunState(ABC):
                 and command.has_failed
                 and (command.origin != "direct" or self._has_returned)
             ):
-                self._fail(
+                self.fail(
                     f"{'the cleanup' if command.origin == 'cleanup' else 'a command'} has failed: "
                     f"{command.outcome.error}"
                 )
                 self._commands.discard(command.outcome.id)
         return [command for command in commands if not command.has_failed]
 
-    def _fail(self, cause: str) -> None:
+    def fail(self, cause: str) -> None:
         """Makes the run stop, clean up and fail, also in a later process."""
         if cause not in self._failure:
             self._failure = truncate(
@@ -202,7 +203,7 @@ class RunState(ABC):
             lambda: self._commands.is_due() and self._commands.check()
         )
         if has_waited and self._cleanup_deadline is not None:
-            self._cleanup_deadline = self._lab._monotonic() + seconds(self._program.cleanup_timeout)
+            self._cleanup_deadline = self._lab.monotonic() + seconds(self._program.cleanup_timeout)
         return has_waited
 
     @abstractmethod
@@ -221,9 +222,9 @@ class RunState(ABC):
         left = (
             math.inf
             if self._cleanup_deadline is None
-            else self._cleanup_deadline - self._lab._monotonic()
+            else self._cleanup_deadline - self._lab.monotonic()
         )
-        self._lab._pause(max(0, min(duration, left)))
+        self._lab.pause_at_most(max(0, min(duration, left)))
 
     def _check_waiting(self) -> None:
         if self._commands.is_due():
@@ -237,7 +238,7 @@ class RunState(ABC):
 
     def _check_deadline(self) -> None:
         self._check_stop()
-        if self._cleanup_deadline is not None and self._lab._monotonic() >= self._cleanup_deadline:
+        if self._cleanup_deadline is not None and self._lab.monotonic() >= self._cleanup_deadline:
             activity = self._current_activity()
             raise _CleanupTimeout(
                 f"{activity}: still waiting after its cleanup_timeout of "
@@ -247,7 +248,7 @@ class RunState(ABC):
     def _begin_stop(self) -> float:
         """Returns the deadline of the cleanup."""
         if self._cleanup_deadline is None:
-            self._cleanup_deadline = self._lab._monotonic() + seconds(self._program.cleanup_timeout)
+            self._cleanup_deadline = self._lab.monotonic() + seconds(self._program.cleanup_timeout)
         return self._cleanup_deadline
 
     def _command(self, **query: Any) -> Outcome | None:

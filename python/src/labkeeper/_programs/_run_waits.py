@@ -38,13 +38,13 @@ class RunWaits(RunState):
         """
         if step.deadline is None:
             return math.inf
-        if (left := step.deadline - self._lab._monotonic()) > 0 or (step.wait or 0) < SHORT_SLEEP_S:
+        if (left := step.deadline - self._lab.monotonic()) > 0 or (step.wait or 0) < SHORT_SLEEP_S:
             return left
         self.journal.refresh_wait(step)
         while self._wait_after_outage():
             self._check_stop()
             self.journal.refresh_wait(step)
-        return step.deadline - self._lab._monotonic()
+        return step.deadline - self._lab.monotonic()
 
     def _await_condition(
         self,
@@ -57,18 +57,18 @@ class RunWaits(RunState):
         is_resumed: bool,
     ) -> Any:
         """Returns the value that has met the condition. Raises `TimeoutError` at the deadline."""
-        good_deadline = self._lab._monotonic() + FIRST_READING_S if is_resumed else -math.inf
+        good_deadline = self._lab.monotonic() + FIRST_READING_S if is_resumed else -math.inf
         hold = JournaledHold(
             self._lab,
             self.journal,
             step,
             hold_seconds(lasting, timeout),
-            self._program._hello.device,
+            self._hello.device,
             tag,
             is_same_code=self.journal.code == self._code,
         )
 
-        poll = self._lab._new_poll()
+        poll = self._lab.new_poll()
         newest = None
 
         with contextlib.closing(hold):
@@ -80,8 +80,8 @@ class RunWaits(RunState):
                 is_met = condition.is_met_by(reading)
 
                 if is_met and not poll.has_arrived:
-                    confirm = poll.confirm(self._lab._session, reading, _CONFIRM_S)
-                    if (new := self._lab._execute(confirm)) is not None:
+                    confirm = poll.confirm(self._lab.session, reading, _CONFIRM_S)
+                    if (new := self._lab.execute_plan(confirm)) is not None:
                         reading = new
                         newest = NewestReading(new)
                     is_met = new is not None and condition.is_met_by(new)
@@ -89,20 +89,20 @@ class RunWaits(RunState):
                 if hold.update(reading, is_met):
                     return reading.value
 
-                grace = 0 if reading.is_good else good_deadline - self._lab._monotonic()
+                grace = 0 if reading.is_good else good_deadline - self._lab.monotonic()
                 left = max(self._time_left(step), grace)
                 if left <= 0:
                     detail = f"; the condition has not held for {lasting}" if is_met else ""
                     raise TimeoutError(f"after {timeout}, {reading}{detail}")
 
                 self._check_waiting()
-                self._lab._pause_between_polls(left)
+                self._lab.pause_between_polls(left)
 
     def _await_setpoints(self, step: Step, tag: str) -> None:
         """Waits until the run's earlier setpoints have reached their devices."""
         while True:
             try:
-                self._lab._execute(await_earlier_setpoints(self._lab._session, CONFIRM_MIN_S))
+                self._lab.execute_plan(await_earlier_setpoints(self._lab.session, CONFIRM_MIN_S))
                 return
             except (StillGoing, Unreachable) as error:
                 if self._time_left(step) <= 0:

@@ -97,11 +97,10 @@ class RecordingState:
         self._session.setpoints.clear_marks()
 
         label, parameters, segment, code = self._start
-        self.id = (
-            yield from _run_documents.open_run(
-                self._session, label, parameters, segment=segment, code=code
-            )
-        ).id
+        record = yield from _run_documents.open_run(
+            self._session, label, parameters, segment=segment, code=code
+        )
+        self.id = record.id
         self._session.open_runs += 1
 
     def _add(self, row: Mapping[str, Any] | None, values: dict[str, Any]) -> bool:
@@ -132,9 +131,9 @@ class RecordingState:
         except LabError as error:
             failure = error
             if isinstance(error, Rejected):
-                failure = self._refusal = (
-                    self._why_ended((yield from _runs.get_run(self._session, self.id))) or error
-                )
+                record = yield from _runs.get_run(self._session, self.id)
+                failure = self._why_ended(record) or error
+                self._refusal = failure
             failure.add_note(
                 f"The rows from {self.acknowledged} on are not acknowledged. They are in "
                 "run.unacknowledged."
@@ -157,7 +156,8 @@ class RecordingState:
         """
         try:
             if time.monotonic() - self._reported_at >= _runs.REPORT_EVERY_S:
-                self._refusal = self._why_ended((yield from self._report()))
+                record = yield from self._report()
+                self._refusal = self._why_ended(record)
                 self._reported_at = time.monotonic()
             if not self._refusal:
                 yield from self._flush()
@@ -198,10 +198,10 @@ class Recording(RecordingState):
     """
 
     def _begin(self) -> Self:
-        self._lab = self._session.via.lab
+        self._via = self._session.via
         self._sending = threading.Lock()
         self._closed = threading.Event()
-        self._lab._execute(self._open())
+        self._via.execute(self._open())
         threading.Thread(target=self._send_loop, name=f"rows of run {self.id}", daemon=True).start()
         self._process = os.getpid()
         atexit.register(self._close_at_exit)
@@ -235,7 +235,7 @@ class Recording(RecordingState):
             1
         """
         with self._sending:
-            self._lab._execute(self._flush())
+            self._via.execute(self._flush())
 
     def close(self) -> None:
         """Waits until all rows are acknowledged, and ends the run. If that fails, it can be called
@@ -250,7 +250,7 @@ class Recording(RecordingState):
         self._closed.set()
         atexit.unregister(self._close_at_exit)
         with self._sending:
-            self._lab._execute(self._end())
+            self._via.execute(self._end())
 
     def __enter__(self) -> Self:
         return self
@@ -269,7 +269,7 @@ class Recording(RecordingState):
     def _send_loop(self) -> None:
         while not self._closed.wait(SEND_EVERY_S) and not self._refusal:
             with self._sending:
-                self._lab._execute(self._send_round())
+                self._via.execute(self._send_round())
 
 
 class AsyncRecording(RecordingState):
@@ -301,7 +301,7 @@ class AsyncRecording(RecordingState):
             ...     await run.flush()
         """
         async with self._sending:
-            await self._lab._execute(self._flush())
+            await self._via.execute(self._flush())
 
     async def close(self) -> None:
         """Waits until all rows are acknowledged, and ends the run. If that fails, it can be called
@@ -314,7 +314,7 @@ class AsyncRecording(RecordingState):
         self._note_ending(None)
         self._sender.cancel()
         async with self._sending:
-            await self._lab._execute(self._end())
+            await self._via.execute(self._end())
 
     async def __aenter__(self) -> Self:
         import asyncio  # The blocking client does not need it, and it is slow to import.
@@ -323,11 +323,11 @@ class AsyncRecording(RecordingState):
             while not self._refusal:
                 await asyncio.sleep(SEND_EVERY_S)
                 async with self._sending:
-                    await self._lab._execute(self._send_round())
+                    await self._via.execute(self._send_round())
 
-        self._lab = self._session.via.lab
+        self._via = self._session.via
         self._sending = asyncio.Lock()
-        await self._lab._execute(self._open())
+        await self._via.execute(self._open())
         self._sender = asyncio.create_task(send_loop(), name=f"rows of run {self.id}")
         return self
 

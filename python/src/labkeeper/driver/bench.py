@@ -245,7 +245,9 @@ class Bench:
             named = json.loads(text)
             only = action.parameters.names[0]
             is_value = list(named) == [only] and type(named[only]) in (int, float, str)
-            value, text = (named[only], "") if is_value else (value, text)
+            if is_value:
+                value = named[only]
+                text = ""
         end = time.monotonic() + seconds(action.keys.get("timeout", self.timeout))
 
         def step(name: str) -> Any:

@@ -12,6 +12,7 @@ from qtpy.QtCore import Qt, Signal
 from qtpy.QtGui import QKeyEvent, QMouseEvent
 from qtpy.QtWidgets import QGridLayout, QHBoxLayout, QWidget
 
+from .._client._sync import execute_plan
 from .._plans._selection import Selection, select_if_required
 from ..errors import LabError, StillGoing
 from ..types import Outcome, Reading, Value
@@ -210,7 +211,7 @@ class CommandWidget(QWidget):
         confirm = self._confirm
 
         def select_or_commit() -> Selection | Outcome | None:
-            selection = lab._execute(select_if_required(lab._session, tag, value))
+            selection = execute_plan(lab, select_if_required, tag, value)
             return (
                 selection if selection or confirm else self._command(tag, value, reading.unit, None)
             )

@@ -20,7 +20,7 @@ from qtpy.QtWidgets import (
     QWidget,
 )
 
-from .._client._sync import Lab
+from .._client._sync import Lab, execute_plan
 from .._plans import _selection
 from .._plans._selection import Selection
 from ..errors import LabError, Rejected
@@ -79,7 +79,7 @@ class ConfirmDialog(QDialog):
             feed.poll(
                 self,
                 CHECK_EVERY_MS,
-                lambda: lab._execute(_selection.countersigner(lab._session, selection)),
+                lambda: execute_plan(lab, _selection.countersigner, selection),
                 self._checked,
             )
         timer = QTimer(self)
@@ -151,7 +151,7 @@ class ConfirmDialog(QDialog):
             # If this fails, the selection expires.
             self._feed.do(
                 self._feed,
-                lambda: lab._execute(_selection.deselect(lab._session, selection)),
+                lambda: execute_plan(lab, _selection.deselect, selection),
                 lambda _: None,
             )
         self.deleteLater()
@@ -171,9 +171,9 @@ def countersign_as(lab: Lab, selection: Selection, name: str, password: str) -> 
         )
     with Lab(lab.endpoints, token="", timeout=lab._session.timeout) as second:
         second._settings = copy(lab._settings)
-        second._settings.token = lab._execute(_selection.log_in(lab._session, name, password))
+        second._settings.token = execute_plan(lab, _selection.log_in, name, password)
         try:
-            second._execute(_selection.countersign(second._session, selection))
+            execute_plan(second, _selection.countersign, selection)
         finally:
             with suppress(LabError):
-                second._execute(second._session.call("AccessService/Logout"))
+                execute_plan(second, lambda session: session.call("AccessService/Logout"))

@@ -12,6 +12,7 @@ from typing import Any
 from qtpy.QtGui import QAction
 from qtpy.QtWidgets import QApplication, QHBoxLayout, QMenu, QPushButton, QWidget
 
+from .._client._sync import execute_plan
 from .._plans._commands import start
 from ..types import Outcome, Reading, Value
 from ._command import CommandWidget, state_text
@@ -290,7 +291,7 @@ class ActionButton(CommandWidget):
 
     def _command(self, tag: str, value: Value | None, unit: str, key: str | None) -> Outcome:
         lab = self._feed.lab
-        return lab._execute(start(lab._session, tag, value, self.arguments, self._reason, key))
+        return execute_plan(lab, start, tag, value, self.arguments, self._reason, key)
 
     def _question(self, reading: Reading, value: Value | None) -> str:
         return (

@@ -14,7 +14,7 @@ from concurrent.futures import Future
 from pathlib import Path
 from typing import Any, ParamSpec, TypeVar
 
-from .._client._sync import Lab
+from .._client._sync import Lab, execute_plan
 from .._rpc._wire import Value, enum_name, from_value
 from . import _config
 from ._cluster import DEADLINE_S, Cluster, Node, Process, free_port, release_ports, until
@@ -237,8 +237,9 @@ class Site(Cluster):
             [50]
         """
         self.lab.get(tag)  # Refuses an unknown tag.
-        commands = self.lab._execute(
-            self.lab._session.read_local("CommandService/ListCommands", limit=_COMMANDS_MAX)
+        commands = execute_plan(
+            self.lab,
+            lambda session: session.read_local("CommandService/ListCommands", limit=_COMMANDS_MAX),
         ).commands
         if len(commands) == _COMMANDS_MAX:
             raise ValueError(

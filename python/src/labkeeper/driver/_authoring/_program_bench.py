@@ -292,14 +292,14 @@ class _SimulatedLab(ProgramLab):
         if self._is_dead:
             raise _Killed
 
-    def _pause(self, seconds: float) -> None:
+    def pause_at_most(self, seconds: float) -> None:
         self._check_alive()
         sleep = self._sleep
         self._sleep = ""
         self._trial.advance(seconds / 2 if sleep else seconds, until_stop=True)
         self._check_alive(sleep and f"in the middle of {sleep}")
 
-    def _pause_between_polls(self, seconds_max: float) -> None:
+    def pause_between_polls(self, seconds_max: float) -> None:
         simulation = self._trial.site.simulation
         intervals = self._trial.poll_intervals
 
@@ -315,22 +315,22 @@ class _SimulatedLab(ProgramLab):
         )
         interval = min(max(interval, _POLL_MIN_S), seconds_max)
         intervals[len(simulation.writes)] = max(interval, intervals.get(len(simulation.writes), 0))
-        self._pause(interval)
+        self.pause_at_most(interval)
 
-    def _new_poll(self) -> NewPoll:
+    def new_poll(self) -> NewPoll:
         """Each simulated reading is new."""
         poll = NewPoll()
         poll.has_arrived = True
         return poll
 
-    def _hold_timer(self, lasting_s: float, tag: str) -> HoldTimer:
+    def hold_timer(self, lasting_s: float, tag: str) -> HoldTimer:
         holds = self._trial.holds
         write = len(self._trial.site.simulation.writes)
         holds[write] = max(lasting_s, holds.get(write, 0))
         # The simulated polls are far apart, which must not count as a stalled process.
         return HoldTimer(lasting_s, stall_max_s=math.inf)
 
-    def _read_grants(self, paths: list[str]) -> list[Grant]:
+    def read_grants(self, paths: list[str]) -> list[Grant]:
         return []
 
     def _drive(self, plan: Plan[T]) -> T:
@@ -348,7 +348,7 @@ class _SimulatedLab(ProgramLab):
                     result = stream
                     stream = []
                 elif isinstance(step, Sleep):
-                    self._pause(step.seconds)
+                    self.pause_at_most(step.seconds)
         except StopIteration as end:
             return cast(T, end.value)
 
@@ -370,11 +370,8 @@ class _SimulatedLab(ProgramLab):
         if method == "AppendRun" and request.HasField("step") and _is_kill_point(request.step):
             name = f"step {request.step.number} ({request.step.kind} {request.step.name!r})"
             is_start = request.step.state == "running"
-            before, after = (
-                (f"before {name}", f"at the start of {name}")
-                if is_start
-                else (f"at the end of {name}", f"after {name}")
-            )
+            before = f"before {name}" if is_start else f"at the end of {name}"
+            after = f"at the start of {name}" if is_start else f"after {name}"
             self._sleep = name if is_start and request.step.kind == "sleep" else ""
         if (
             method == "AppendRunRows"
@@ -382,9 +379,8 @@ class _SimulatedLab(ProgramLab):
             and not request.replay_table
             and len(self._trial.site.appends) < _KILLED_COMMANDS_MAX
         ):
-            before, after = (
-                f"{when} storing the rows from {request.first_row}" for when in ("before", "after")
-            )
+            before = f"before storing the rows from {request.first_row}"
+            after = f"after storing the rows from {request.first_row}"
         if method == "AppendRun":
             is_command = (
                 request.step.kind == "command" and request.step.repeats < _KILLED_COMMANDS_MAX

@@ -155,5 +155,6 @@ def describe(value: Any) -> str:
     else:
         kind = value.dtype.name
         shape = list(value.shape)
-        low, high = (value.min(), value.max()) if value.size else (0, 0)
+        low = value.min() if value.size else 0
+        high = value.max() if value.size else 0
     return f"{kind}[{'x'.join(map(str, shape))}] from {low:g} to {high:g}"
