@@ -267,15 +267,15 @@ def find(session: Session, path: str, *, is_async: bool) -> Plan[Any]:
             f"lab[{path!r}]: expected 'SEGMENT/DEVICE'; for lists and globs, use lab.get"
         )
     segment, name, *tag_name = [*path.split("/"), ""] if "/" not in path else path.split("/")
-    readings = (
-        (
-            yield from session.read_local("TagService/GetTags", selectors=[f"{segment}/{name}/*"])
-        ).tags
-        if name
-        else []
-    )
+    readings = []
+    if name:
+        response = yield from session.read_local(
+            "TagService/GetTags", selectors=[f"{segment}/{name}/*"]
+        )
+        readings = response.tags
     if not readings:
-        devices = {known for known in (yield from names(session)) if known.count("/") == 1}
+        known_names = yield from names(session)
+        devices = {known for known in known_names if known.count("/") == 1}
         wanted = f"{segment}/{name}".rstrip("/")
         remedy = (
             f"{did_you_mean(wanted, sorted(devices))}Use segment/device; lab.get('**') lists all "
@@ -283,7 +283,8 @@ def find(session: Session, path: str, *, is_async: bool) -> Plan[Any]:
         )
         raise Rejected(f"{wanted} is not a device of this site", UNKNOWN_TAG, remedy)
     actions = yield from _actions(session, name, readings)
-    plain, action = (AsyncTag, _AsyncAction) if is_async else (Tag, _Action)
+    plain = AsyncTag if is_async else Tag
+    action = _AsyncAction if is_async else _Action
     tags: dict[str, Any] = {}
     for reading in readings:
         short = reading.tag.rpartition("/")[2]
@@ -301,7 +302,9 @@ def _actions(session: Session, device: str, readings: list[Message]) -> Plan[set
     """
     if all(enum_name("Access", reading.access) == "read" for reading in readings):
         return set()
-    configured = (yield from session.read_local("SiteService/GetSite")).site.devices[device].tags
+
+    response = yield from session.read_local("SiteService/GetSite")
+    configured = response.site.devices[device].tags
     return {name for name, tag in configured.items() if tag.HasField("action")}
 
 
@@ -309,12 +312,8 @@ def names(session: Session) -> Plan[list[str]]:
     """Returns the names of all devices and tags. It tries one node only, so that completion does
     not block while the site is down.
     """
-    tags = [
-        reading.tag
-        for reading in (
-            yield from session.nodes.call(
-                "TagService/GetTags", {"selectors": ["**"]}, session.until(0)
-            )
-        ).tags
-    ]
+    response = yield from session.nodes.call(
+        "TagService/GetTags", {"selectors": ["**"]}, session.until(0)
+    )
+    tags = [reading.tag for reading in response.tags]
     return [*dict.fromkeys(tag.rpartition("/")[0] for tag in tags), *tags]

@@ -26,12 +26,11 @@ def handle(
     session: Session, /, method: str, alarm: str, duration: Duration | None = None, **fields: Any
 ) -> Plan[Alarm]:
     if duration is not None:
-        fields["until_unix_ns"] = round(
-            ((yield from session.nodes.site_time(session.until())) + seconds(duration)) * 1e9
-        )
-    return _alarm(
-        session, (yield from session.mutate(f"AlarmService/{method}", alarm=alarm, **fields)).alarm
-    )
+        now = yield from session.nodes.site_time(session.until())
+        fields["until_unix_ns"] = round((now + seconds(duration)) * 1e9)
+
+    response = yield from session.mutate(f"AlarmService/{method}", alarm=alarm, **fields)
+    return _alarm(session, response.alarm)
 
 
 def _alarm(session: Session, status: Message) -> Alarm:

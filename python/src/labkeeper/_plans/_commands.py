@@ -173,11 +173,10 @@ def start(
     mailbox, and its failure raises no alarm.
     """
     fields = _action_fields(tag, value, arguments, reason) | {"messaging": None}
-    return (
-        yield from _submit(
-            session, "RunAction", fields, value, make_id(key), "committed", None, None
-        )
-    ).check()
+    outcome = yield from _submit(
+        session, "RunAction", fields, value, make_id(key), "committed", None, None
+    )
+    return outcome.check()
 
 
 def _action_fields(
@@ -256,13 +255,14 @@ def status(session: Session, id: str) -> Plan[tuple[Outcome, bool, bool]]:
     """Returns a command's outcome without waiting, whether that is final, and whether the command
     is a running long action.
     """
-    found = (
-        yield from session.call("CommandService/GetCommand", id=id, wait=_level("committed"))
-    ).command
+    response = yield from session.call("CommandService/GetCommand", id=id, wait=_level("committed"))
+    found = response.command
     outcome = _outcome(session, found)
-    is_final = _has_reached(found, "verified") or (
-        outcome.state == "written" and not (yield from _is_verifiable(session, found))
-    )
+
+    is_final = _has_reached(found, "verified")
+    if not is_final and outcome.state == "written":
+        is_verifiable = yield from _is_verifiable(session, found)
+        is_final = not is_verifiable
     return outcome, is_final, outcome.state == "dispatched" and found.action_timeout_ms > 0
 
 
@@ -318,7 +318,9 @@ def cancel(session: Session, id: str, *, reason: str = "") -> Plan[Outcome]:
 def steer(session: Session, tag: str, how: str, reason: str) -> Plan[Outcome]:
     if how == "RESUME":
         yield from _control.check_lock(session, tag)
-    return _outcome(session, (yield from _steer(session, tag, how, reason, None)).command)
+
+    response = yield from _steer(session, tag, how, reason, None)
+    return _outcome(session, response.command)
 
 
 def stop(
@@ -342,7 +344,8 @@ def stop(
         >>> is_at_rest = lab.stop(ramp.tag, reason="the helium is low")
     """
     try:
-        return bool((yield from _steer(session, tag, "HALT", reason, timeout)).at_rest)
+        response = yield from _steer(session, tag, "HALT", reason, timeout)
+        return bool(response.at_rest)
     except Rejected as error:
         if error.code != _BAD_REQUEST or not _legacy_text.is_stop_unsupported(error.message):
             raise
@@ -360,11 +363,10 @@ def stop(
 
 
 def has_stop_action(session: Session, tag: str) -> Plan[bool]:
-    return bool(
-        (
-            yield from session.call("InterlockService/ExplainTag", tag=tag, actor=session.actor)
-        ).stop_action
+    explanation = yield from session.call(
+        "InterlockService/ExplainTag", tag=tag, actor=session.actor
     )
+    return bool(explanation.stop_action)
 
 
 def _steer(
@@ -450,21 +452,22 @@ def _submit(
                 raise deadlock
             lifetime += mailbox_s if method == "SetSetpoint" else 0
         if hasattr(value, "m_as"):
-            unit = fields.get("unit") or (yield from _tags.read(session, tag)).unit
+            unit = fields.get("unit")
+            if not unit:
+                reading = yield from _tags.read(session, tag)
+                unit = reading.unit
             value = _magnitude(value, tag, unit)
             fields |= {"unit": unit} if "unit" in fields else {}
         # A node of version 0.2 would run the action without its arguments. Such a node lists no
         # parameters.
-        if (
-            "arguments_json" in fields
-            and not (yield from _tags.read(session, tag)).parameters
-            and fields.pop("arguments_json") != "{}"
-        ):
-            remedy = (
-                "Pass a plain value, or generate the tags of the Python driver with `labkeeper "
-                "driver tags`."
-            )
-            raise Rejected(f"{tag} takes no named arguments", _BAD_REQUEST, remedy)
+        if "arguments_json" in fields:
+            reading = yield from _tags.read(session, tag)
+            if not reading.parameters and fields.pop("arguments_json") != "{}":
+                remedy = (
+                    "Pass a plain value, or generate the tags of the Python driver with `labkeeper "
+                    "driver tags`."
+                )
+                raise Rejected(f"{tag} takes no named arguments", _BAD_REQUEST, remedy)
         fields |= {
             "id": id,
             "value": None if value is None else to_value(value),
@@ -601,11 +604,10 @@ def _follow(
             # "written" may be the final state, which only the check above can tell.
             level = _level(wait if is_verifiable else "written")
             fields = {"id": status.id, "wait": level, "wait_ms_max": wait_ms}
-            status = (
-                yield from nodes.call(
-                    "CommandService/GetCommand", fields, limit.until, waits=wait_ms / 1e3
-                )
-            ).command
+            response = yield from nodes.call(
+                "CommandService/GetCommand", fields, limit.until, waits=wait_ms / 1e3
+            )
+            status = response.command
             if not _has_reached(status, wait):
                 yield from nodes.switch_if_partitioned(nodes.order[0])
         else:
@@ -644,12 +646,13 @@ def _is_verifiable(session: Session, status: Message) -> Plan[bool]:
     """Returns whether the tag is read back. If it is not, "written" is the command's final
     state.
     """
-    if (
-        enum_name("CommandKind", status.kind) != "action"
-        and (yield from _tags.read(session, status.tag)).access != "write"
-    ):
-        return True
-    return (yield from fetch_write_times(session, status.tag)).has_readback
+    if enum_name("CommandKind", status.kind) != "action":
+        reading = yield from _tags.read(session, status.tag)
+        if reading.access != "write":
+            return True
+
+    times = yield from fetch_write_times(session, status.tag)
+    return times.has_readback
 
 
 def _level(wait: Wait) -> int:

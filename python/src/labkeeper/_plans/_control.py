@@ -39,9 +39,8 @@ class ControlLock:
         session = self._session
         kind, name = self.scope.split("/")
         if kind == "group":
-            self._devices = list(
-                (yield from session.call("SiteService/GetSite")).site.groups[name].devices
-            )
+            response = yield from session.call("SiteService/GetSite")
+            self._devices = list(response.site.groups[name].devices)
         hold_ms = round(self._hold * 1e3)
         yield from session.mutate(
             "ControlService/TakeControl",
@@ -79,11 +78,11 @@ class ControlLock:
                 "Leave the `with` block, check what has changed, and take control again.",
             )
             with suppress(LabError):
-                losses = (yield from session.call("ControlService/ListControl")).lost
+                listed = yield from session.call("ControlService/ListControl")
                 lost.by = next(
                     (
                         loss.by
-                        for loss in losses
+                        for loss in listed.lost
                         if (loss.scope, loss.client) == (self.scope, session.client)
                     ),
                     "",

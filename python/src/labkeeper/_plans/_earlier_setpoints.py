@@ -54,7 +54,8 @@ def await_earlier_setpoints(
         if timeout is None:
             until = session.until()
         limit = WaitLimit(session, until, is_fixed=timeout is not None)
-        if not (yield from _await_setpoint(session, setpoint, limit)):
+        is_settled = yield from _await_setpoint(session, setpoint, limit)
+        if not is_settled:
             unsettled.append(setpoint)
     return tuple(sorted({setpoint.tag for setpoint in unsettled}))
 

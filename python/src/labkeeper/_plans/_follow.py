@@ -334,7 +334,8 @@ def follow(
     globs = selectors(tags)
     nodes = session.nodes
     at = None if position is None else Position.parse(position)
-    now_ms = round((yield from nodes.site_time(session.until())) * 1e3)
+    now = yield from nodes.site_time(session.until())
+    now_ms = round(now * 1e3)
     if at and at.site != nodes.site_id:
         raise ValueError(
             f"the position is from the site {at.site}, and this is {nodes.site_id}: start again "
@@ -354,7 +355,8 @@ def follow(
             "everything": everything or at is not None,
         }
         yield OpenStream(endpoint, _FOLLOW, _wire.encode(_FOLLOW, fields), timeout)
-        if not (messages := (yield from read_stream(_FOLLOW, timeout + READ_TIMEOUT_S))):
+        messages = yield from read_stream(_FOLLOW, timeout + READ_TIMEOUT_S)
+        if not messages:
             raise TransportError("the node ended the stream")
         return endpoint, messages
 
@@ -393,7 +395,8 @@ def follow(
                         at = after
                         runs = []
                         failures = 0
-                if not (messages := (yield from _next_messages(session, endpoint))):
+                messages = yield from _next_messages(session, endpoint)
+                if not messages:
                     break
         except (TransportError, Refusal) as error:
             # A permanent refusal, such as for a revoked token, is raised when the stream is
@@ -415,9 +418,11 @@ def _next_messages(session: Session, endpoint: str) -> Plan[list[Message]]:
     """
     clock = session.nodes.clock
     end = clock.monotonic() + SILENCE_MAX_S
-    while clock.monotonic() < end and not (
-        yield from session.nodes.switch_if_partitioned(endpoint)
-    ):
+    while clock.monotonic() < end:
+        has_switched = yield from session.nodes.switch_if_partitioned(endpoint)
+        if has_switched:
+            break
+
         try:
             return (yield from read_stream(_FOLLOW, READ_TIMEOUT_S))
         except TransportError as error:

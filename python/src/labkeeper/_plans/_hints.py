@@ -100,7 +100,8 @@ def warn_of_unmatched_globs(selectors: Sequence[str], found: Collection[str]) ->
 
 def warn_of_unknown_tags(session: Session, tags: Iterable[str]) -> Plan[None]:
     """Issues a `NoMatchWarning` for each tag that the site does not have."""
-    devices = (yield from session.read_local("SiteService/GetSite")).site.devices
+    response = yield from session.read_local("SiteService/GetSite")
+    devices = response.site.devices
     known = {
         f"{device.segment}/{name}/{tag}" for name, device in devices.items() for tag in device.tags
     }

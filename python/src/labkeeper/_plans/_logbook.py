@@ -153,7 +153,9 @@ def edit_note(
             "content": stored | {"at_unix_ms": unix_ms(note.time, 0)} | changes,
             "expected_revision": len(note.earlier) + 1,
         }
-    return _note((yield from session.mutate("LogbookService/EditNote", **fields)).note)
+
+    response = yield from session.mutate("LogbookService/EditNote", **fields)
+    return _note(response.note)
 
 
 def notes(
@@ -205,7 +207,10 @@ def notes(
 def _times(session: Session, **times: When | None) -> Plan[dict[str, int]]:
     """Converts the times that are given. Relative times count from the site time."""
     given = {name: time for name, time in times.items() if time is not None}
-    now = (yield from session.nodes.site_time(session.until())) if given else 0.0
+    if not given:
+        return {}
+
+    now = yield from session.nodes.site_time(session.until())
     return {name: unix_ms(time, now) for name, time in given.items()}
 
 

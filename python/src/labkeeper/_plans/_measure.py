@@ -64,15 +64,12 @@ def complete(
     while True:
         if not responses:
             for first in range(0, len(globs), _tags.SELECTORS_MAX):
-                responses.append(
-                    (
-                        yield from _request(
-                            session, globs[first : first + _tags.SELECTORS_MAX], until
-                        )
-                    )
-                )
+                part = globs[first : first + _tags.SELECTORS_MAX]
+                response = yield from _request(session, part, until)
+                responses.append(response)
         found = {reading.tag: reading for response in responses for reading in response.tags}
-        if (arrays := (yield from _arrays.fetch_measured(session, found, until))) is not None:
+        arrays = yield from _arrays.fetch_measured(session, found, until)
+        if arrays is not None:
             break
         if session.nodes.clock.monotonic() > until:
             raise Unreachable(
@@ -104,7 +101,8 @@ def _measure_axes(session: Session, readings: Readings, until: float) -> Plan[di
         response = yield from _request(session, missing, until)
         messages = {reading.tag: reading for reading in response.tags}
         axes = _tags.to_readings(missing, messages)
-        axes._arrays = (yield from _arrays.fetch_measured(session, messages, until)) or {}
+        arrays = yield from _arrays.fetch_measured(session, messages, until)
+        axes._arrays = arrays or {}
         found |= {tag: axes[tag] for tag in axes._arrays}
 
     usable = {tag for tag, axis in found.items() if not axis.is_bad and axis.value is not None}

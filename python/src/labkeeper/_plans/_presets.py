@@ -193,11 +193,11 @@ def save_preset(
     differences: dict[str, str] = {}
     request: dict[str, Any] = {"name": name, "reason": reason}
     if rows is None:
-        at_ms = (
-            0
-            if at is None
-            else max(1, unix_ms(at, (yield from session.nodes.site_time(session.until()))))
-        )
+        at_ms = 0
+        if at is not None:
+            now = yield from session.nodes.site_time(session.until())
+            at_ms = max(1, unix_ms(at, now))
+
         captured = yield from session.read_local(
             "PresetService/CapturePreset", selectors=globs, at_unix_ms=at_ms, name=name
         )
@@ -389,9 +389,8 @@ def wait_for_restore(
         return restore
     until = None if timeout is None else session.nodes.clock.monotonic() + seconds(timeout)
     while True:
-        (message,) = (
-            yield from session.call("PresetService/ListRestores", id=_id(restore))
-        ).restores
+        response = yield from session.call("PresetService/ListRestores", id=_id(restore))
+        (message,) = response.restores
         current = _restore(message)
         if current.state == "done":
             return current
@@ -426,11 +425,11 @@ def cancel_restore(session: Session, restore: Restore | str, *, reason: str = ""
     """
     if isinstance(restore, Restore) and not restore.rows:
         return restore
-    return _restore(
-        (
-            yield from session.mutate("PresetService/CancelRestore", id=_id(restore), reason=reason)
-        ).restore
+
+    response = yield from session.mutate(
+        "PresetService/CancelRestore", id=_id(restore), reason=reason
     )
+    return _restore(response.restore)
 
 
 def restores(session: Session, name: str = "") -> Plan[list[Restore]]:
@@ -442,12 +441,8 @@ def restores(session: Session, name: str = "") -> Plan[list[Restore]]:
     Examples:
         >>> running = [restore for restore in lab.restores("standby") if restore.state == "running"]
     """
-    return [
-        _restore(message)
-        for message in (
-            yield from session.read_local("PresetService/ListRestores", name=name)
-        ).restores
-    ]
+    response = yield from session.read_local("PresetService/ListRestores", name=name)
+    return [_restore(message) for message in response.restores]
 
 
 def _start(
@@ -460,11 +455,11 @@ def _start(
     key: str | None,
 ) -> Plan[Restore]:
     id = make_id(key)
-    started = (
-        None
-        if key is None
-        else next((earlier for earlier in (yield from restores(session)) if earlier.id == id), None)
-    )
+    started = None
+    if key is not None:
+        known = yield from restores(session)
+        started = next((earlier for earlier in known if earlier.id == id), None)
+
     if started is None:
         review = yield from session.read_local(
             "PresetService/ComparePreset", actor=session.actor, **query
@@ -512,11 +507,13 @@ def _start(
         }
         response = yield from session.mutate("PresetService/StartRestore", id=id, **request)
         if not response.HasField("restore"):
-            response.restore.CopyFrom(
-                (yield from session.call("PresetService/ListRestores", id=id)).restores[0]
-            )
+            listed = yield from session.call("PresetService/ListRestores", id=id)
+            response.restore.CopyFrom(listed.restores[0])
         started = _restore(response.restore)
-    return (yield from wait_for_restore(session, id)) if wait else started
+
+    if not wait:
+        return started
+    return (yield from wait_for_restore(session, id))
 
 
 def _id(restore: Restore | str) -> str:

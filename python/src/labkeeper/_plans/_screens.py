@@ -83,7 +83,8 @@ def screen(session: Session, name: str, *, revision: int | None = None) -> Plan[
         )
     images = {}
     for file, digest in sorted(response.images.items()):
-        images[file] = (yield from session.call("ScreenService/GetImage", hash=digest)).data
+        image = yield from session.call("ScreenService/GetImage", hash=digest)
+        images[file] = image.data
     return Screen(name, response.revision.revision, response.text, images)
 
 

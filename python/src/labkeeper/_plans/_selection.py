@@ -32,7 +32,8 @@ class Selection:
 def select_if_required(session: Session, tag: str, value: Value | None) -> Plan[Selection | None]:
     """Selects the tag, or returns `None` if the site accepts this value without a selection."""
     _, device, name = tag.split("/")
-    spec = (yield from session.call("SiteService/GetSite")).site.devices[device].tags[name]
+    configured = yield from session.call("SiteService/GetSite")
+    spec = configured.site.devices[device].tags[name]
     if not spec.HasField("select_ms") or (value is not None and value == from_value(spec.safe)):
         return None
     key = make_id(None)
@@ -63,11 +64,10 @@ def countersigner(session: Session, selection: Selection) -> Plan[str]:
     """Returns the user who has countersigned, or an empty string. Raises `Rejected` if the
     selection has become invalid.
     """
-    current = (
-        yield from session.call(
-            "InterlockService/ExplainTag", tag=selection.tag, actor=session.actor
-        )
-    ).selection
+    explanation = yield from session.call(
+        "InterlockService/ExplainTag", tag=selection.tag, actor=session.actor
+    )
+    current = explanation.selection
     if current.id != make_id(selection.key):
         raise Rejected(
             "the selection has expired, or the site has a new leader",

@@ -72,7 +72,8 @@ def set_and_measure(
     until = session.until(session.timeout + GRACE_S if timeout is None else timeout)
     requests: list[dict[str, Any]] = []
     for tag, value in setpoints.items():
-        requests.append((yield from _setpoint(session, str(tag), value, reason, until)))
+        request = yield from _setpoint(session, str(tag), value, reason, until)
+        requests.append(request)
     try:
         response = yield from _send(session, requests, globs, measure_s, until)
         if not response.HasField("measured"):
@@ -127,7 +128,8 @@ def _setpoint(
         "reason": reason,
     }
     if hasattr(value, "m_as"):
-        fields["unit"] = (yield from _tags.read(session, tag)).unit
+        reading = yield from _tags.read(session, tag)
+        fields["unit"] = reading.unit
         value = _magnitude(value, tag, fields["unit"])
     fields["value"] = _wire.to_value(value)
     yield from _control.check_lock(session, tag)

@@ -51,9 +51,9 @@ def known_write_times(session: Session, tag: str) -> WriteTimes | None:
 
 
 def fetch_write_times(session: Session, tag: str) -> Plan[WriteTimes]:
-    site = (yield from session.call("SiteService/GetSite")).site
+    response = yield from session.call("SiteService/GetSite")
     _, device_name, name = tag.split("/")
-    device = site.devices[device_name]
+    device = response.site.devices[device_name]
 
     times = _write_times(device, device.tags[name], session.nodes.clock.monotonic())
     session.write_times[tag] = times

@@ -58,7 +58,8 @@ def count_stored_rows(session: Session, run: int, columns: Iterable[Message]) ->
     """
     counts = RowCounts()
     for name in [column.name for column in columns if is_mark(column.name, column.element)]:
-        counts = counts.plus(name, (yield from read_column(session, run, name)))
+        values = yield from read_column(session, run, name)
+        counts = counts.plus(name, values)
     return counts
 
 
@@ -99,7 +100,9 @@ def load_run(
         >>> data["trace"], data.units
         (array([[1., 2., 3.]]), {'bias': 'V'})
     """
-    record = _runs.record_from_wire((yield from _runs.read_record(session, run)))
+    stored = yield from _runs.read_record(session, run)
+    record = _runs.record_from_wire(stored)
+
     pages = []
     done = 0
     total: int | None = None

@@ -58,7 +58,8 @@ def run_settings(session: Session, run: RunRecord | int) -> Plan[dict[str, RunSe
         ...     ]
     """
     id = _runs.run_id_of(run)
-    if (document := (yield from _get(session, id, "settings"))) is None:
+    document = yield from _get(session, id, "settings")
+    if document is None:
         record = yield from _runs.get_run(session, id)
         remedy = "A run stores them when it begins, unless its program has an older runtime."
         raise Rejected(
@@ -91,16 +92,22 @@ def run_journal(session: Session, run: RunRecord | int) -> Plan[ProgramRun | Non
     record = yield from _runs.read_record(session, run)
     if not record.journal_id or not record.HasField("started_unix_ns"):
         return None
-    if (
-        not record.HasField("ended_unix_ns")
-        or (document := (yield from _get(session, record.id, "steps"))) is None
-    ):
-        if live := (yield from _live_journal(session, record)):
+
+    document = None
+    if record.HasField("ended_unix_ns"):
+        document = yield from _get(session, record.id, "steps")
+
+    if document is None:
+        live = yield from _live_journal(session, record)
+        if live:
             return live
+
         # The run may have ended since its record was read.
         record = yield from _runs.read_record(session, run)
-        if (document := (yield from _get(session, record.id, "steps"))) is None:
+        document = yield from _get(session, record.id, "steps")
+        if document is None:
             return None
+
     steps = tuple(map(_step_from_json, document["steps"]))
     started = from_ns(record.started_unix_ns)
     ended = from_ns(record.ended_unix_ns)
@@ -135,9 +142,9 @@ def open_run(
             for parameter in _runs.parameters_to_wire({name: value})
         ]
     fields = {"label": label, "parameters": wire, "segment": segment, "code": code}
-    record = _runs.record_from_wire(
-        (yield from _runs.write(session, "StartRun", request_id=make_id(None), **fields)).run
-    )
+    response = yield from _runs.write(session, "StartRun", request_id=make_id(None), **fields)
+    record = _runs.record_from_wire(response.run)
+
     try:
         yield from store_settings(session, record.id)
     except LabError as error:
@@ -152,8 +159,10 @@ def open_run(
 
 
 def store_settings(session: Session, id: int) -> Plan[None]:
+    readings = yield from read_all(session, "*/*/*")
+
     settings = {}
-    for tag, reading in (yield from read_all(session, "*/*/*")).items():
+    for tag, reading in readings.items():
         # An action has neither a reading nor a setpoint.
         if reading.access == "read" or (reading.access == "write" and not reading.setpoint):
             continue

@@ -166,9 +166,8 @@ def start_run(
         "reason": reason,
     }
     try:
-        return record_from_wire(
-            (yield from write(session, "StartRun", request_id=make_id(key), **fields)).run
-        )
+        response = yield from write(session, "StartRun", request_id=make_id(key), **fields)
+        return record_from_wire(response.run)
     except InDoubt as error:
         remedy = (
             "Repeat the call with the same key."
@@ -188,7 +187,8 @@ def get_run(session: Session, run: RunRecord | int) -> Plan[RunRecord]:
         >>> def has_ended(id: int) -> bool:
         ...     return lab.get_run(id).ended is not None
     """
-    return (yield from _with_counts(session, (yield from read_record(session, run))))
+    stored = yield from read_record(session, run)
+    return (yield from _with_counts(session, stored))
 
 
 def _with_counts(session: Session, run: Message) -> Plan[RunRecord]:
@@ -200,8 +200,8 @@ def _with_counts(session: Session, run: Message) -> Plan[RunRecord]:
         return record
 
     try:
-        columns = (yield from read_rows(session, record.id, limit=0)).columns
-        counts = yield from count_stored_rows(session, record.id, columns)
+        page = yield from read_rows(session, record.id, limit=0)
+        counts = yield from count_stored_rows(session, record.id, page.columns)
     except LabError:
         return record
     return replace(record, empty_cells=counts.empty_cells, unsettled_rows=counts.unsettled_rows)
@@ -230,9 +230,12 @@ def wait_run(
     pause_cause = ""
     deadline = math.inf if timeout is None else clock.monotonic() + seconds(timeout)
     try:
-        while not (
-            found := (yield from session.read_local("RunRecordService/GetRunRecord", id=id)).run
-        ).HasField("ended_unix_ns"):
+        while True:
+            response = yield from session.read_local("RunRecordService/GetRunRecord", id=id)
+            found = response.run
+            if found.HasField("ended_unix_ns"):
+                break
+
             if clock.monotonic() >= deadline:
                 paused = found.pause_cause and f", and its queue is paused: {found.pause_cause}"
                 state = f"paused: {found.paused_because}" if found.paused_because else found.state
@@ -281,9 +284,8 @@ def stop_run(session: Session, run: RunRecord | int, *, reason: str = "") -> Pla
         ...     for run in lab.run_queue("furnace/anneal").waiting:
         ...         lab.stop_run(run, reason="wrong recipe")
     """
-    return record_from_wire(
-        (yield from write(session, "StopRun", id=run_id_of(run), reason=reason)).run
-    )
+    response = yield from write(session, "StopRun", id=run_id_of(run), reason=reason)
+    return record_from_wire(response.run)
 
 
 def edit_run(
@@ -316,13 +318,10 @@ def edit_run(
         "position": position,
         "reason": reason,
     }
-    return record_from_wire(
-        (
-            yield from write(
-                session, "EditRun", id=run_id_of(run), request_id=make_id(None), **fields
-            )
-        ).run
+    response = yield from write(
+        session, "EditRun", id=run_id_of(run), request_id=make_id(None), **fields
     )
+    return record_from_wire(response.run)
 
 
 def runs(
@@ -389,9 +388,11 @@ def run_queue(session: Session, program: str) -> Plan[RunQueue]:
     """
     if not program:
         raise ValueError('name the program, such as "furnace/anneal"')
-    [info] = (
-        yield from session.call("RunRecordService/ListPrograms", program=program, linearizable=True)
-    ).programs
+
+    response = yield from session.call(
+        "RunRecordService/ListPrograms", program=program, linearizable=True
+    )
+    [info] = response.programs
     current = record_from_wire(info.current) if info.HasField("current") else None
     return RunQueue(current, tuple(map(record_from_wire, info.queue)), info.pause_cause)
 
@@ -462,17 +463,15 @@ def report_run(session: Session, run: RunRecord | int, **fields: Any) -> Plan[Ru
     """Reports on a run in progress, or ends a client's run. `fields` are those of
     `ReportRunRequest`.
     """
-    return record_from_wire(
-        (yield from write(session, "ReportRun", id=run_id_of(run), **fields)).run
-    )
+    response = yield from write(session, "ReportRun", id=run_id_of(run), **fields)
+    return record_from_wire(response.run)
 
 
 def read_record(session: Session, run: RunRecord | int) -> Plan[Message]:
-    return (
-        yield from session.call(
-            "RunRecordService/GetRunRecord", id=run_id_of(run), linearizable=True
-        )
-    ).run
+    response = yield from session.call(
+        "RunRecordService/GetRunRecord", id=run_id_of(run), linearizable=True
+    )
+    return response.run
 
 
 def write(session: Session, method: str, **fields: Any) -> Plan[Message]:

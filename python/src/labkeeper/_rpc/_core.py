@@ -346,9 +346,12 @@ class Nodes:
         """Raises `TransportError` if the node does not respond, or if it has no leader while
         another node has one.
         """
-        if not (yield from self._fetch_status(endpoint, timeout)) and (
-            yield from self.switch_if_partitioned(endpoint)
-        ):
+        has_leader = yield from self._fetch_status(endpoint, timeout)
+        if has_leader:
+            return
+
+        has_switched = yield from self.switch_if_partitioned(endpoint)
+        if has_switched:
             raise TransportError("it has no quorum")
 
     def _fetch_status(self, endpoint: str, timeout: float) -> Plan[bool]:
