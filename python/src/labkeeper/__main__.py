@@ -19,6 +19,7 @@ def _parser() -> argparse.ArgumentParser:
         prog="python -m labkeeper", description="Log in to a site, and work with Python drivers"
     )
     commands = parser.add_subparsers(dest="command", required=True, metavar="COMMAND")
+
     login = commands.add_parser(
         "login", help="Log in to a site, and save the credentials for later commands and scripts"
     )
@@ -39,6 +40,7 @@ def _parser() -> argparse.ArgumentParser:
         metavar="SHA256",
         help="trust the site without a prompt if its CA has this fingerprint",
     )
+
     logout = commands.add_parser("logout", help="Revoke the saved session or token")
     for command in (login, logout):
         command.add_argument(
@@ -46,6 +48,7 @@ def _parser() -> argparse.ArgumentParser:
             metavar="HOST:PORT",
             help="one or more nodes (default: LABKEEPER_ENDPOINTS)",
         )
+
     commands.add_parser("driver", help="Create, test, deploy and host Python drivers")
     return parser
 
@@ -57,6 +60,7 @@ def main() -> None:
 
         return driver_main(sys.argv[2:])
     args = _parser().parse_args()
+
     try:
         endpoints = parse_endpoints(args.endpoint)
         if args.command == "login":

@@ -40,6 +40,7 @@ def labkeeper_site(
             if folder == here or folder.is_relative_to(root)
         )
         options["file"] = next((file for file in files if file.exists()), None)
+
     options["file"] = options["file"] and here / options["file"]
     options["drivers"] = [here / folder for folder in options.get("drivers", ())]
     with (

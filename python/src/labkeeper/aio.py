@@ -115,6 +115,7 @@ class _Connection(asyncio.Protocol):
                 timer.cancel()
         if not self._buffer and not self._is_lost:
             raise TransportError(TimeoutError())
+
         data = bytes(self._buffer)
         self._buffer = bytearray()
         if len(data) > BACKLOG_BYTES_MAX and not self._is_lost:
@@ -340,12 +341,15 @@ class Lab(Shell[_Connection]):
         stream: _Connection | None = None
         result: Any = None
         failure: BaseException | None = None
+
         try:
             while True:
                 step = plan.send(result) if failure is None else plan.throw(failure)
                 result = failure = None
                 try:
                     if isinstance(step, OpenStream):
+                        # If the new stream cannot be opened, `finally` must not release the old one
+                        # again.
                         previous = stream
                         stream = None
                         self._release(previous)

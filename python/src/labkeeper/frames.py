@@ -89,6 +89,7 @@ def to_wide(history: History, every_ms: int) -> Any:
 
     if history._span_ms is None:
         raise ValueError("this history does not know its period: query it again with lab.history")
+
     start_ms, end_ms = history._span_ms
     times = range(-(-start_ms // every_ms) * every_ms, end_ms, every_ms)
     if len(times) * max(len(history.tags), 1) > WIDE_CELLS_MAX:
@@ -97,6 +98,7 @@ def to_wide(history: History, every_ms: int) -> Any:
             "cells"
         )
         raise ValueError(f"{size}: choose a longer interval, a shorter period or fewer tags")
+
     grid = np.arange(times.start, times.stop, times.step, dtype="i8")
     by_tag = {tag: list(group) for tag, group in groupby(history._tag_histories, attrgetter("tag"))}
     if not history._has_points:
@@ -155,6 +157,7 @@ def _held_values(tag_histories: list[Message], grid: Array) -> Array:
         text = np.concatenate([rows["text"] for rows in pieces])
         is_string = np.isnan(value) & np.array([each is not None for each in text])
         value = np.where(is_string, text, value) if is_string.any() else value
+
     value[_lookup(quality.tobytes(), _IS_BAD, bool)] = np.nan
     held: Array = value[np.searchsorted(time, grid, "right") - 1]
 
@@ -202,6 +205,7 @@ def _readings_columns(readings: Readings) -> dict[str, Array | Categorical]:
             units,
             packed.quality,
         )
+
     cells = np.fromiter(readings._cells.values(), _CELL, len(readings))
     tags = np.array(list(readings), object)
     units = np.array([readings._metadata[tag]["unit"] for tag in readings], object)
@@ -301,10 +305,12 @@ def _pieces(
 def _rows(tag_history: Message, with_text: bool) -> dict[str, Array]:
     value: Array = np.frombuffer(tag_history.value, "<f8")
     is_bad = _lookup(tag_history.quality, _IS_BAD, bool)
+
     # An interval has the worst quality within it, but its mean is computed from the available
     # values, so it is kept.
     if not tag_history.interval_ms and is_bad.any():
         value = np.where(is_bad, np.nan, value)
+
     rows = {
         "time": np.frombuffer(tag_history.time_ms, "<i8"),
         "value": value,

@@ -122,6 +122,7 @@ class Actor(Driver):
                 f"{error.code} {error.message}; below feature level 6, a program authenticates "
                 "with [drivers] token_file in node.toml"
             ) from None
+
         own_tags = {reading.tag: reading for reading in found.tags}
         for name, member in members(type(self)).items():
             if not isinstance(member, Kept):
@@ -130,6 +131,7 @@ class Actor(Driver):
                 raise ConfigError(
                     f"the kept tag {name} is not configured; add it with `labkeeper driver tags`"
                 )
+
             reading = own_tags[self._tag_path(name)]
             if _is_undelivered(reading) and not (
                 isinstance(self, _Runnable) and name in _CONTROL_TAGS
@@ -137,6 +139,7 @@ class Actor(Driver):
                 continue
             if (value := _stored_value(member, reading)) is not None:
                 vars(self)[name] = member.plain(value)
+
         if self._transactions and not isinstance(self, _Runnable):
             self.lab._session.sender = partial(self._sender, self._transactions)
             lab.on_request = self._note_request
@@ -178,6 +181,7 @@ class Actor(Driver):
                 ca=hello.authority and ca.name,
                 **more,
             )
+
         lab.session.setpoints.own_device = hello.device
         return lab
 
@@ -363,6 +367,7 @@ class _Runnable(Computed):
             activity = f"(waiting for {run.awaited_output}) {activity}".strip()
         elif run and run.unconfirmed_output and self.running:
             activity = f"(waiting for {run.unconfirmed_output} to respond) {activity}".strip()
+
         return truncate(
             self._checkpoint_error or self._read_checkpoint()[2] or activity, _TEXT_BYTES_MAX
         )
@@ -685,6 +690,7 @@ class _Runnable(Computed):
         # new run.
         if start.state in ("committed", "dispatched"):
             return ""
+
         is_dead = start.command_id == finished or start.state in _UNDELIVERED
         if (
             is_dead

@@ -90,6 +90,7 @@ class ArrayRecorder:
             raise ValueError(
                 f"the recorder writes the column {reserved[0]} itself; choose another name"
             )
+
         values = {name: _column_value(name, value) for name, value in columns.items()}
         tag = reading.tag
         if not self.directory.is_absolute() and (run := recording_run()):
@@ -97,6 +98,7 @@ class ArrayRecorder:
                 run.record_row({tag: reading, **columns})
                 self._last_added[tag] = reading.time, values
             return
+
         array = (
             reading.to_numpy().copy()
             if reading.is_array or hasattr(reading.value, "shape")
@@ -108,6 +110,7 @@ class ArrayRecorder:
                 self._write(tag)
             self._waiting.setdefault(tag, []).append(row)
             self._last_added[tag] = reading.time, values
+
         rows = self._waiting.get(tag, [])
         if (
             len(rows) >= self._rows_per_file
@@ -131,6 +134,7 @@ class ArrayRecorder:
         rows = self._waiting[tag]
         folder = self.directory / tag
         folder.mkdir(parents=True, exist_ok=True)
+
         # The random part keeps two recorders from replacing each other's files.
         name = f"{rows[0].reading.time:%Y%m%dT%H%M%S.%fZ}-{os.urandom(4).hex()}"
         # Readers of Parquet folders skip names that start with a dot.
@@ -144,6 +148,7 @@ class ArrayRecorder:
             temporary.rename(folder / f"{name}.parquet")
         finally:
             temporary.unlink(missing_ok=True)
+
         del self._waiting[tag]
         for changed in (folder, *folder.parents[: tag.count("/") + 1]):
             _sync_directory(changed)
@@ -159,6 +164,7 @@ class ArrayRecorder:
                 self._first_types[folder] = _column_types(
                     pyarrow.parquet.read_schema(min(folder.glob("*.parquet")))
                 )
+
         first = self._first_types.setdefault(folder, types)
         if changed := sorted(name for name in first | types if first.get(name) != types.get(name)):
             warnings.warn(
@@ -175,6 +181,7 @@ def _column_value(name: str, value: Any) -> Value:
     """
     if isinstance(value, Reading) and not value.is_array:
         value = value.checked()
+
     reject_times(value)
     plain = value.item() if hasattr(value, "item") and not has_masked(value) else value
     if not isinstance(plain, Value):

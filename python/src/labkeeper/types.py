@@ -269,6 +269,7 @@ class Reading(Arithmetic):
             )
         if self.is_array and other is not None and not isinstance(other, str):
             return self.to_numpy() == other
+
         if getattr(other, "shape", None) == ():
             other = other.item()
         if isinstance(other, str | numbers.Number):

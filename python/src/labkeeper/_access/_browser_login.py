@@ -36,6 +36,7 @@ def sign_in(node: Contact, endpoints: list[str]) -> Message:
                 "Log in with a password or a token.",
             ) from None
         raise
+
     echo(f"open {login.url} in a browser, log in, and type the code {login.code}", file=sys.stderr)
     echo(f"waiting for up to {WAIT_S / 60:g} minutes", file=sys.stderr, flush=True)
     until = time.monotonic() + WAIT_S
@@ -47,6 +48,7 @@ def sign_in(node: Contact, endpoints: list[str]) -> Message:
         except (Unreachable, Rejected) as error:
             if error.code not in _TRANSIENT:
                 raise
+
             # No node keeps anything about the login, so the code outlasts a restart.
             if not is_interrupted:
                 echo(
@@ -60,6 +62,7 @@ def sign_in(node: Contact, endpoints: list[str]) -> Message:
         if session.token:
             return session
         is_interrupted = False
+
     raise Rejected(
         f"the code {login.code} was not approved within {WAIT_S / 60:g} minutes",
         "LAB8026",

@@ -64,6 +64,7 @@ def find_node(endpoints: list[str]) -> Contact:
             lacks_tls = True
         except (OSError, TransportError) as error:
             failures.append(f"{endpoint}: {error}")
+
     if lacks_tls:
         raise Rejected(
             "; ".join(failures),
@@ -88,6 +89,7 @@ def _call(
         connection.sendall(codec.request(method, _wire.encode(method, fields)))
         while not codec.is_complete:
             codec.receive(connection.recv(65536))
+
     try:
         return _wire.decode(method, b"".join(codec.take()))
     except Refusal as refusal:

@@ -48,6 +48,7 @@ def log_in(
         )
         token = session.token
         you = session.you
+
     sites = stored_sites()
     earlier = [
         endpoint
@@ -63,11 +64,13 @@ def log_in(
         "token": token,
     }
     others = [site for site in sites if site.get("id") != you.site_id]
+
     # An address belongs to the site that was contacted there last.
     for site in others:
         site["endpoints"] = [
             endpoint for endpoint in site["endpoints"] if endpoint not in endpoints
         ]
+
     _save([*others, entry])
     if os.environ.get("LABKEEPER_TOKEN") or os.environ.get("LABKEEPER_TOKEN_FILE"):
         echo(
@@ -99,8 +102,10 @@ def log_out(endpoints: list[str]) -> str:
             "LAB8023",
             remedy,
         )
+
     if not site.get("token"):
         return "you were not logged in to that site"
+
     try:
         node.call("AccessService/Logout", {}, site.pop("token"))
     except Rejected as error:
@@ -141,6 +146,7 @@ def _confirm_ca(node: Contact, expected: str | None) -> dict[str, Any]:
         )
         is_trusted = sys.stdin.isatty() and input(question).strip().lower() in ("y", "yes")
         problem = "is not known yet"
+
     if not is_trusted:
         remedy = (
             "Nothing was sent. Compare it with `labkeeper whoami` on a node, and pass it with "

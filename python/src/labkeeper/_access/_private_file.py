@@ -29,6 +29,7 @@ def replace_file(file: Path, text: str) -> None:
         _replace(temporary, file)
     finally:
         Path(temporary).unlink(missing_ok=True)
+
     if sys.platform != "win32":
         folder = os.open(file.parent, os.O_RDONLY)
         try:

@@ -146,6 +146,7 @@ def validate_token(token: str) -> str:
             "the token looks like a file name: pass token=Path(FILE).read_text(), or set "
             "LABKEEPER_TOKEN_FILE to the file"
         )
+
     if not re.fullmatch(r"[!-~]*", token.strip()):
         raise ValueError(
             "the token contains spaces or other invalid characters: pass only the string that "

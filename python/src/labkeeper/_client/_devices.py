@@ -74,6 +74,7 @@ class TagName(str):
                     ".run(...)"
                 )
             return self._lab.run(str(self), *positional)
+
         arguments = dict(zip(names, positional, strict=False))
         if len(positional) > len(names) or named.keys() - (set(names) - arguments.keys()):
             raise TypeError(
@@ -266,6 +267,7 @@ def find(session: Session, path: str, *, is_async: bool) -> Plan[Any]:
         raise TypeError(
             f"lab[{path!r}]: expected 'SEGMENT/DEVICE'; for lists and globs, use lab.get"
         )
+
     segment, name, *tag_name = [*path.split("/"), ""] if "/" not in path else path.split("/")
     readings = []
     if name:
@@ -273,6 +275,7 @@ def find(session: Session, path: str, *, is_async: bool) -> Plan[Any]:
             "TagService/GetTags", selectors=[f"{segment}/{name}/*"]
         )
         readings = response.tags
+
     if not readings:
         known_names = yield from names(session)
         devices = {known for known in known_names if known.count("/") == 1}
@@ -282,6 +285,7 @@ def find(session: Session, path: str, *, is_async: bool) -> Plan[Any]:
             "tags."
         )
         raise Rejected(f"{wanted} is not a device of this site", UNKNOWN_TAG, remedy)
+
     actions = yield from _actions(session, name, readings)
     plain = AsyncTag if is_async else Tag
     action = _AsyncAction if is_async else _Action
@@ -289,6 +293,7 @@ def find(session: Session, path: str, *, is_async: bool) -> Plan[Any]:
     for reading in readings:
         short = reading.tag.rpartition("/")[2]
         tags[short] = (action if short in actions else plain)._of(session.via.lab, reading)
+
     if not tag_name:
         return (AsyncDevice if is_async else Device)(f"{segment}/{name}", tags)
     if tag_name[0] not in tags:

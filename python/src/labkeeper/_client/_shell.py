@@ -131,6 +131,7 @@ class Shell(Generic[C]):
             ):
                 return connection
             connection.close()
+
         if denial := self._settings.token_denial(endpoint):
             raise TransportError(denial, sent=False)
         return None

@@ -64,6 +64,7 @@ class SubscriptionState:
         for reading in (*update.values(), *removed):
             if self._is_cancelled:
                 return
+
             before = self._latest.get(reading.tag)
             self._latest[reading.tag] = reading
             # Comparing the texts makes NaN equal to NaN.
@@ -72,6 +73,7 @@ class SubscriptionState:
                 reading.quality,
             ):
                 yield reading
+
         for reading in removed:
             del self._latest[reading.tag]
             self._failing.pop(reading.tag, None)
@@ -82,8 +84,10 @@ class SubscriptionState:
         """
         if self._is_cancelled:
             return
+
         self._end_error = self.error = error
         _log(f"the subscription to {', '.join(self.tags)} has ended", error)
+
         # If the callback has called `sys.exit`, it is not called again.
         if isinstance(error, Exception):
             lost = [

@@ -342,12 +342,15 @@ class Lab(Shell[_Connection]):
         stream: _Connection | None = None
         result: Any = None
         failure: BaseException | None = None
+
         try:
             while True:
                 step = plan.send(result) if failure is None else plan.throw(failure)
                 result = failure = None
                 try:
                     if isinstance(step, OpenStream):
+                        # If the new stream cannot be opened, `finally` must not release the old one
+                        # again.
                         previous = stream
                         stream = None
                         self._release(previous)
@@ -363,6 +366,7 @@ class Lab(Shell[_Connection]):
                     else:
                         yield step.item
                 except (Exception, KeyboardInterrupt) as error:
+                    # The plan also gets a Ctrl-C, so that it can add a note about its command.
                     failure = TransportError(error) if isinstance(error, OSError) else error
         except StopIteration as end:
             return cast(T, end.value)

@@ -87,6 +87,7 @@ def _parser() -> argparse.ArgumentParser:
         help="at the exit, do not stop runs and moves, and write no safe values",
     )
     add("--program", help=argparse.SUPPRESS)
+
     add = parser.add_argument_group("options of a file, which are remembered").add_argument
     add("--link", metavar="ADDRESS", help=f"{LINK_HELP}; or own if the class connects by itself")
     add("--device", metavar="NAME", help="default: the name of the file")
@@ -148,6 +149,7 @@ def named_devices(groups: list[argparse.Namespace], listed: dict[str, Device]) -
                     "name the driver's file, like `labkeeper dev oven.py --link tcp://HOST:PORT`"
                 )
             continue
+
         path = os.path.normpath(group.path)
         with_this_file = [
             name
@@ -165,6 +167,7 @@ def named_devices(groups: list[argparse.Namespace], listed: dict[str, Device]) -
             raise ConfigError(
                 f"two devices would be called {name}; give one of them another name with --device"
             )
+
         named[name] = dataclasses.replace(
             listed[name] if name in with_this_file else Device(path), **given
         )
@@ -199,13 +202,16 @@ def run(groups: list[argparse.Namespace]) -> bool:
         raise ConfigError(
             "this directory has no devices yet; start with `labkeeper dev FILE --link ADDRESS`"
         )
+
     for name in removed:
         if name not in listed:
             raise ConfigError(f"there is no device {name}; {suggestion(name, listed)}")
+
     other_site = os.environ.get("LABKEEPER_ENDPOINTS")
     _isolate_from_other_sites()
     create_state_dir(folder.root)
     session = None
+
     try:
         with folder.editing():
             if port := running_port(folder.root):
@@ -215,12 +221,14 @@ def run(groups: list[argparse.Namespace]) -> bool:
                     f"web UI is {web_ui(port)}"
                 )
                 return True
+
             if removed and not named:
                 folder.save(
                     {name: device for name, device in listed.items() if name not in removed}
                 )
                 say(f"{', '.join(removed)} will not be started again; the history stays")
                 return True
+
             # Open browser tabs and scripts with an explicit address expect the last port.
             given_port = next((group.port for group in groups if group.port), None)
             first_port = given_port or folder.last_port() or PORT_DEFAULT
@@ -231,6 +239,7 @@ def run(groups: list[argparse.Namespace]) -> bool:
             )
             session = Session(program, folder, port)
             session.start(named, removed)
+
         _say_ready(port, other_site)
         # Python drops the exception of a signal that arrives during a finalizer.
         while signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
@@ -269,6 +278,7 @@ def main() -> None:
         # `nohup` stays in effect.
         if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:
             signal.signal(number, _interrupt_once)
+
     try:
         sys.exit(0 if run(groups) else 1)
     except KeyboardInterrupt:

@@ -51,6 +51,7 @@ def explain(error: BaseException, folder: Path) -> str:
     ]
     if isinstance(error, ConfigError) and not own:
         return str(error)
+
     report.stack[:] = report.stack[own[0] : own[-1] + 1] if own else []
     text = "".join(report.format()).rstrip()
     if isinstance(error, ModuleNotFoundError):

@@ -141,6 +141,7 @@ class Loader:
         active = devices.get(name, {})
         if active.get("driver", "python") != "python":
             raise ConfigError(f"{name} has the driver {active['driver']}; choose another --device")
+
         self._delete_unused_copies(devices)
         previous = self._stored_tags(active.get("digest", ""))
         saved = saved_digest(self._folder.root / device.path)
@@ -162,6 +163,7 @@ class Loader:
                 f"{described['class']} is a program, which has no link; put --link after the file "
                 "of its instrument"
             )
+
         # A start that has not begun waits for this version, as `saved_code` describes.
         is_new_code = active and active["digest"] != copy.name
         if (
@@ -192,6 +194,7 @@ class Loader:
         )
         if isinstance(code, Script) and (warning := code.unlisted_data()):
             notes.append(warning)
+
         (copy / "tags.json").write_text(json.dumps(described["tags"]), "utf-8")
         self._check_other_runs(name, text, devices)
         self._apply(version, text, f"load {device.path}")
@@ -316,6 +319,7 @@ class Loader:
                 result,
                 request,
             ]
+
             process = subprocess.Popen(
                 command,
                 stdin=subprocess.DEVNULL,
@@ -334,8 +338,10 @@ class Loader:
                 with contextlib.suppress(OSError):
                     os.killpg(process.pid, signal.SIGKILL)
                 process.wait()
+
             if result.exists():
                 return dict(json.loads(result.read_text("utf-8")))
+
             output.seek(0)
             reason = (
                 output.read().rstrip() or f"the import has crashed with status {process.returncode}"

@@ -155,6 +155,7 @@ class Node:
                         f"its log is {self._log_file}"
                     ) from None
             time.sleep(0.1)
+
         if not status["initialised"]:
             self.cli.query("cluster", "init")
 

@@ -247,6 +247,7 @@ class _Carrier:
             if "class" in alarm:
                 in_dev = self._dev.site["classes"][alarm["class"]]
                 self._need("classes", alarm["class"], in_dev, needs)
+
             merged = _merged(
                 alarm,
                 alarms.get(name),

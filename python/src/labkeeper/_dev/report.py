@@ -81,6 +81,7 @@ class Values:
         for reading in readings:
             if reading.access == "write" or reading.quality in _NO_PROBLEM:
                 continue
+
             problem = "" if reading.is_good else f"{reading.quality}: {reading.why}".rstrip(": ")
             if reading.is_good and reading.tag in self._awaited:
                 if not reading.time or reading.time < self._awaited[reading.tag]:

@@ -44,6 +44,7 @@ def announce(loaded: Loaded, device: Device, port: int, *, with_plot: bool) -> N
     )
     for note in loaded.notes:
         say(note)
+
     numbers = [
         name
         for name, keys in loaded.tags.items()
@@ -63,6 +64,7 @@ def change_devices(
     for name in removed:
         loader.remove(name)
         folder.save({other: device for other, device in folder.devices().items() if other != name})
+
     results = []
     for name, device in named.items():
         try:
@@ -81,6 +83,7 @@ class Session:
         write_current_python(folder.python, {saved_code.ROOT_VARIABLE: str(folder.root)})
         for marker in folder.drivers.glob("*/enabled"):
             marker.unlink()
+
         self._node = Node(program, folder, port, report.Log(folder.drivers).show)
         self._loader = Loader(folder, self._node.cli)
         self._lab = Lab(f"127.0.0.1:{port}", timeout=COMMAND_S)
@@ -100,6 +103,7 @@ class Session:
         self._folder.publish_port(self._port)
         self._stored_version = 0
         listed = self._folder.devices()
+
         # A device with new options has no previous version to fall back on, so its error ends the
         # command.
         changed = {name: device for name, device in named.items() if listed.get(name) != device}
@@ -109,6 +113,7 @@ class Session:
         }
         for name in self._loader.unlisted(listed):
             self._remove_unlisted(name)
+
         for loaded in change_devices(self._folder, self._loader, self._port, changed, removed):
             self._await_values(loaded)
         for name, device in self._folder.devices().items():
@@ -168,6 +173,7 @@ class Session:
                 self._remove_unlisted(name)
             else:
                 say(f"{name} is removed")
+
         for name, device in listed.items():
             watched, watch = self._watches.get(name, (None, None))
             if watched != device or not watch:
@@ -181,6 +187,7 @@ class Session:
         was_waiting = name in self._waiting_for_run
         self._waiting_for_run.pop(name, None)
         saved = saved_code.saved_digest(self._folder.root / device.path)
+
         try:
             loaded = self._loader.load(name, device)
         except RunInProgress as reason:
@@ -192,6 +199,7 @@ class Session:
             watch.include_libraries()
             self._errors[name] = str(error)
             self._folder.save_load(name, Load(saved, error=str(error) or type(error).__name__))
+
             outcome = (
                 "its previous version keeps running"
                 if self._loader.enable(name)

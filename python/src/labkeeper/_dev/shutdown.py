@@ -56,6 +56,7 @@ def bring_to_rest(lab: Lab, cli: Cli) -> bool:
                     is_long=True,
                 )
             )
+
     for name, keys in devices.items():
         if keys.get("link") != "none" and any(
             table.keys() & {"safe", "stop"} for table in keys.get("tags", {}).values()
@@ -66,6 +67,7 @@ def bring_to_rest(lab: Lab, cli: Cli) -> bool:
                     partial(_take_control, lab, cli, f"device/{name}"),
                 )
             )
+
     for tag, reading in lab.read_all("**").items():
         table = tags.get(tag, {})
         # Safe values would wait for a long action.
@@ -75,6 +77,7 @@ def bring_to_rest(lab: Lab, cli: Cli) -> bool:
             results.append(
                 _attempt(f"{tag} may still be moving", partial(lab.stop, tag, reason=REASON))
             )
+
     results += _write_safe_values(
         lab, {tag: table for tag, table in tags.items() if "safe" in table}
     )
@@ -159,6 +162,7 @@ def _write_safe_values(lab: Lab, tags: dict[str, dict[str, Any]]) -> list[bool]:
     for tag in filter(results.get, tags):
         if is_long := _is_slow_to_become_safe(tags[tag]):
             say(f"{tag} is moving to its safe value; Ctrl-C ends the wait")
+
         # A long setter is written after its first step, and would end with the node.
         wait = partial(
             writes[tag], wait="verified", timeout=MOVE_S if "done" in tags[tag] else None

@@ -28,10 +28,12 @@ def encode(value: object, subject: str, *, nan_as_null: bool = False) -> str:
             raise ValueError(f"{subject} must not be nested more than {_DEPTH_MAX} levels deep")
         if isinstance(item, enum.Enum):
             return plain(item.value, depth + 1)
+
         if isinstance(item, float) and not math.isfinite(item):
             if nan_as_null:
                 return None
             raise ValueError(f"{subject} must not contain {item}, which JSON cannot hold")
+
         if item is None or isinstance(item, int | float | str):
             return item
         if hasattr(item, "m_as"):
@@ -39,12 +41,14 @@ def encode(value: object, subject: str, *, nan_as_null: bool = False) -> str:
                 f"{subject} must not contain the quantity {item}; convert it to a number with "
                 "m_as()"
             )
+
         if dataclasses.is_dataclass(item) and not isinstance(item, type):
             item = {field.name: getattr(item, field.name) for field in dataclasses.fields(item)}
         if isinstance(item, Mapping) and all(isinstance(key, str) for key in item):
             return {key: plain(inner, depth + 1) for key, inner in item.items()}
         if isinstance(item, list | tuple):
             return [plain(inner, depth + 1) for inner in item]
+
         if hasattr(item, "dtype") and hasattr(item, "tolist"):
             if getattr(item, "size", 1) > JSON_BYTES_MAX:
                 raise ValueError(

@@ -29,6 +29,7 @@ def seconds(duration: Duration) -> float:
         )
     else:
         result = duration.total_seconds() if isinstance(duration, timedelta) else float(duration)
+
     if not 0 <= result < math.inf:
         raise ValueError(
             f"{duration!r} is not a duration: use a number of seconds, or a string like '500ms', "
@@ -53,10 +54,12 @@ def unix_ms(when: When, now: float) -> int:
     """
     if isinstance(when, timedelta):
         return round((now - abs(when.total_seconds())) * 1e3)
+
     if isinstance(when, datetime):
         if when.utcoffset() is None:
             raise ValueError(f"{when} has no time zone: add one, for example with .astimezone()")
         return round(when.timestamp() * 1e3)
+
     try:
         if when == "now" or when.startswith("-"):
             return round((now - (0 if when == "now" else seconds(when[1:]))) * 1e3)

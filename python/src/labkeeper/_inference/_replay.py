@@ -70,6 +70,7 @@ class Replay:
         step = next(self._waits_at(place), None)
         if step is None:
             return None
+
         passed = self._repeats if step is self.steps[self._position] else 0
         if passed < step.repeats:
             self._move_to(step.number)
@@ -134,6 +135,7 @@ class LegacyReplay(Replay):
             and latest.result != json.dumps(kept_value(latest.name))
         ):
             assignments.pop()
+
         self._last_assignment = {step.name: step.number for step in assignments}
         self._last_named = next((step for step in reversed(steps) if step.kind in NAMED), None)
         self._assigned: set[str] = set()
@@ -185,5 +187,6 @@ class LegacyReplay(Replay):
         )
         if step:
             self._move_to(step.number + 1)
+
         # The last assignment is repeated, because it may not have taken effect.
         return step is not None and step.number < self._last_assignment.get(name, -1)

@@ -74,6 +74,7 @@ class RowPositions(ReplayedMeasurements):
                 each: max(calls.get(each, 0), stored_calls.get(each, 0))
                 for each in calls | stored_calls
             }
+
         self._add_row(buffer, cells, [self._steps_begun, position])
         # A call that has raised is not counted, because a replay does not repeat its exception.
         self._calls = calls

@@ -39,6 +39,7 @@ class Run(RowPositions, RunCommands, RunSteps):
         """
         if self.journal.ending:
             return self.journal.ending
+
         hook = threading.excepthook
         threading.excepthook = partial(self._on_thread_error, hook)
         try:
@@ -50,6 +51,7 @@ class Run(RowPositions, RunCommands, RunSteps):
             self._end_threads(is_expected=is_stopped or bool(cause))
         finally:
             threading.excepthook = hook
+
         self.flush_rows()
         is_stopped = self._await_commands(is_stopped=is_stopped, has_failed=bool(cause))
         causes = [
@@ -66,6 +68,7 @@ class Run(RowPositions, RunCommands, RunSteps):
             # The stop was raised before the point that the last process had reached, which may be
             # inside a further `try`.
             failure = CLEANUP_IN_DOUBT
+
         if not failure and (
             abandoned := next(
                 (step for step in self.journal.steps if "abandoned" in step.replay), None
@@ -90,6 +93,7 @@ class Run(RowPositions, RunCommands, RunSteps):
         except BaseException as error:
             if not is_failure(error):
                 raise
+
             cause, report = describe_failure(error)
             return (
                 cause
@@ -115,6 +119,7 @@ class Run(RowPositions, RunCommands, RunSteps):
         error = arguments.exc_value
         if isinstance(error, _Stopped):
             return
+
         # `exit_process` passes no traceback.
         if (
             error is None
@@ -123,6 +128,7 @@ class Run(RowPositions, RunCommands, RunSteps):
         ):
             fallback(arguments)
             return
+
         traceback.print_exception(error)
         self.fail(f"a thread has failed: {_describe(error)}")
 
@@ -130,11 +136,13 @@ class Run(RowPositions, RunCommands, RunSteps):
         """Stops the tasks that have outlasted `run`, and waits for their cleanup."""
         if not (running := self._tasks.running()):
             return
+
         if not is_expected and any(task.is_key_final for task in running):
             self.fail(
                 "run() has returned before its threads; wait for them with join() or `with "
                 "ThreadPoolExecutor()`"
             )
+
         self._begin_stop()
         # Threads run in real time, also on the bench.
         deadline = time.monotonic() + seconds(self._program.cleanup_timeout)

@@ -58,14 +58,17 @@ class RunCommands(DirectWrites):
             self._compare_function(step, call, key)
         if self._is_cleanup_undone(step, described):
             return self.once(f"{name} (repeated)", deed, arguments, keywords)
+
         if not step.is_finished:
             step.replay["call"] = described.text
             if is_cleanup := self._is_in_cleanup():
                 step.replay["cleanup"] = True
+
             was_begun = step.number >= 0
             was_sent = (was_begun or self._is_searching_commands) and self._command(
                 key=key
             ) is not None
+
             with self._executing(step, was_sent=was_sent):
                 if was_sent:
                     wait_parameter = inspect.signature(deed).parameters.get("wait")
@@ -79,6 +82,7 @@ class RunCommands(DirectWrites):
                     was_begun and abs(self._lab.monotonic() - step.started) > SURELY_RETAINED_S
                 ):
                     self._check_not_dropped()
+
                 outcome = self._send(
                     step, partial(call, key=key, check=True), check=keywords.get("check", True)
                 )
@@ -96,6 +100,7 @@ class RunCommands(DirectWrites):
                     with contextlib.suppress(TypeError, ValueError):
                         step.result = encode_result(outcome)
                 return outcome
+
         self._raise_if_failed(step)
         return (
             decode_outcome(step.replay["outcome"], self._lab.session.via)
@@ -116,10 +121,12 @@ class RunCommands(DirectWrites):
         step.replay["inputs"] = inputs
         if recorded is None or (inputs and inputs == recorded) or task.is_stop_raised:
             return
+
         # The commands are journaled at the end of the step. Until then, only the site has them.
         sent = step.replay.get("sent") or self._command(key=key)
         if sent is None:
             return
+
         dry_run = task.dry_run = DryRun(sent)
         try:
             call(key=key, check=True)
@@ -129,6 +136,7 @@ class RunCommands(DirectWrites):
             dry_run.end(_describe(error))
         finally:
             task.dry_run = None
+
         if not dry_run.is_same:
             self._diverge(f"{_label(step)} leads to {dry_run.found}", dry_run.expected)
 
@@ -142,8 +150,10 @@ class RunCommands(DirectWrites):
             or not self._tasks.current().is_stop_raised
         ):
             return False
+
         outcome = step.replay.get("outcome")
         later = self.journal.steps[step.number + 1 :]
+
         # Only a setpoint has a revision.
         tags = step.replay.get(
             "sets",
@@ -157,6 +167,7 @@ class RunCommands(DirectWrites):
             for tag in tags
         ):
             return True
+
         # The journal does not name the tags of all writes.
         cleanups = {
             make_id(self._key(each.name))
@@ -178,6 +189,7 @@ class RunCommands(DirectWrites):
         interruptible_from = self._lab.monotonic() + UNINTERRUPTED_COMMAND_S
         task.is_sending = True
         task.interruptible_from = interruptible_from
+
         try:
             return retry(call, self._pause)
         except LabError as error:
@@ -187,6 +199,7 @@ class RunCommands(DirectWrites):
         finally:
             task.is_sending = False
             task.interruptible_from = math.inf
+
             if "inputs" in step.replay and (sent := list(task.sent.values())):
                 step.replay["sent"] = [
                     len(sent),
@@ -207,6 +220,7 @@ class RunCommands(DirectWrites):
         method = call.method.partition("/")[2]
         if self._has_returned or not self._tasks.is_in_run():
             return call
+
         if dry_run := self._tasks.dry_run():
             if method == "WatchTags":
                 dry_run.end("a wait")
@@ -215,6 +229,7 @@ class RunCommands(DirectWrites):
                 return b""
         if method not in (*_WRITES, "GetCommand", "CancelCommand"):
             return call
+
         task = self._tasks.current()
         if method == "GetCommand":
             if self._lab.monotonic() >= task.interruptible_from:
@@ -222,15 +237,18 @@ class RunCommands(DirectWrites):
             elif not task.is_sending and self._is_long_wait(task, call):
                 self._check_stop()
             return call
+
         request = _types(call.method)[0].FromString(call.request)
         if method == "CancelCommand":
             self._commands.note_request(method, request)
             return call
+
         tag = getattr(request, "tag", "")
         if method == "SetSetpoint" and tag.startswith(self._program._tag_path("")):
             return call  # This command changes no device.
         if dry_run:
             return dry_run.respond(method, request)
+
         if task.is_sending:
             task.sent[request.id] = method, request
         elif self._tasks.is_started_by_run(task) and (method != "StartRestore" or request.rows):

@@ -45,6 +45,7 @@ class DirectWrites(ReplayedMeasurements):
                 elif id := self._replay_last_command(task.last_command, method, request):
                     task.command_count += 1
                     return id
+
         if self._tasks.legacy:
             task.has_repeated_a_command = True
         elif expected is None and (
@@ -63,6 +64,7 @@ class DirectWrites(ReplayedMeasurements):
             self._await_replay(found)
         else:
             self._diverge(found, expected)
+
         if self._failure:
             self._check_stop()
         elif (
@@ -89,6 +91,7 @@ class DirectWrites(ReplayedMeasurements):
             "count": task.command_count,
             "open": self._commands.record(),
         }
+
         # The task keeps the values, because its next command overwrites this step.
         self._store_measured(task, step)
         self.journal.write(step)
@@ -108,6 +111,7 @@ class DirectWrites(ReplayedMeasurements):
             if method == "SetSetpoint" and self._is_in_effect(request):
                 return ""
             self.fail(f"{text}: {self._too_old()}")
+
         # An expired command has not started, and may be the one that switches an output off.
         return "" if self._failure or (outcome is not None and outcome.state == "expired") else id
 

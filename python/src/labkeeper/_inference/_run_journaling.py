@@ -64,6 +64,7 @@ class JournaledRun(TaskState):
             raise Failed(
                 f"two steps are named {name!r}; in a loop, include the iteration in the name"
             )
+
         new = Step(kind, shorten(name))
         task = self._tasks.at_named(new.name)
         step = self._tasks.by_name.get(new.name, new)
@@ -73,6 +74,7 @@ class JournaledRun(TaskState):
                 f"the run has executed {name!r} with {step.kind}(), and cannot resume it with "
                 f"{kind}()"
             )
+
         if self._tasks.is_in_run() and not task.replay.allows(step):
             self._diverge(_label(step), task.replay.expected() or "the end of its thread's steps")
         if step is new:
@@ -80,6 +82,7 @@ class JournaledRun(TaskState):
             self._leave_journal(task)
         else:
             task.replay.pass_named(step)
+
         self._names.add(name)
         task.has_repeated_a_command = False
         task.polls_until = None
@@ -99,9 +102,11 @@ class JournaledRun(TaskState):
             if not task.has_repeated_a_command and (match := task.replay.wait(place)):
                 stored, is_last_repetition = match
                 return stored if is_last_repetition else Step(kind, name, "done")
+
             expected = task.replay.expected() if task.replay.compares_waits else None
             if (expected or task.commands_to_replay) and is_polling and self._poll_again(task):
                 return Step(kind, name, "done")
+
             if task.replay.compares_waits:
                 if expected:
                     self._diverge(_label(step), expected)
@@ -115,6 +120,7 @@ class JournaledRun(TaskState):
                 step.number = last.number
                 step.repeats = last.repeats + 1
                 task.last = step
+
         step.deadline = None if wait is None else self._lab.monotonic() + wait
         return step
 
@@ -136,6 +142,7 @@ class JournaledRun(TaskState):
         """
         if task.is_stop_raised or (self._tasks.legacy and task is not self._tasks.main):
             return
+
         if self._cleanup_deadline is not None and not task.replay.has_caught_up:
             self._check_stop()
         last = task.replay.pass_optional()
@@ -179,6 +186,7 @@ class JournaledRun(TaskState):
         self._wait_after_outage()
         if not is_enclosing:
             self._check_interrupted_failure(step)
+
         try:
             if not was_sent and not is_enclosing:
                 if step.kind in NAMED and self._tasks.is_in_run():
@@ -189,6 +197,7 @@ class JournaledRun(TaskState):
                 self._write(step)
             if self._wait_after_outage() and not was_sent and not is_enclosing:
                 self._check_stop()
+
             is_entered = True
             yield
         except (_Stopped, _CleanupTimeout) as stop:
@@ -207,12 +216,14 @@ class JournaledRun(TaskState):
             encoded_error = encode_error(error)
             step.result = description
             step.replay["error"] = encoded_error
+
             if (
                 isinstance(error, LabError)
                 and error.command is not None
                 and error.command.error is error
             ):
                 step.replay["outcome"] = encode_outcome(error.command)
+
             self._finish(step, "failed")
             raise
         self._finish(step, "done")
@@ -231,6 +242,7 @@ class JournaledRun(TaskState):
     def _write(self, step: Step) -> None:
         if step.kind in WAITS and "at" not in step.replay:
             return  # The wait is in a getter or an action, or in a thread of a run of version 0.3.
+
         task = self._tasks.current()
         # A sleep after the end of a `step` must not share a step with one inside it.
         if step.number < 0 or step.kind == "step":
@@ -241,6 +253,7 @@ class JournaledRun(TaskState):
         is_frequent = (
             step.wait or 0
         ) < SHORT_SLEEP_S and self._lab.monotonic() - self.journal.written_at < SHORT_SLEEP_S
+
         # The end of a sleep also follows from its deadline.
         is_implied = step.state == "done" and step.repeats > 0
         self.journal.write(

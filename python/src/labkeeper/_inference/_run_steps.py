@@ -44,6 +44,7 @@ class RunSteps(JournaledRun):
             and self.journal.code == self._code
         ):
             self._diverge(f"{_label(step)} has {limits}", recorded)
+
         if step.is_finished:
             self._raise_if_failed(step)
             return json.loads(step.result)
@@ -79,6 +80,7 @@ class RunSteps(JournaledRun):
         if legacy and legacy.assign_kept(name, json.dumps(value)):
             vars(self._program)[name] = value
             return
+
         if not legacy and (stored := task.replay.assignment(name)):
             # An assignment is journaled before it is made, so the last one may not have taken
             # effect.

@@ -31,6 +31,7 @@ class StepCall:
             arguments = (*function.args, *arguments)
             keywords = {**function.keywords, **keywords}
             function = function.func
+
         owner = getattr(function, "__self__", None)
         name = getattr(function, "__name__", "")
         options = {key: to_plain(value) for key, value in keywords.items() if key not in _IGNORED}
@@ -76,6 +77,7 @@ def describe_request(method: str, request: Message) -> str:
         return shorten(f"restore({json.dumps(request.name)})")
     if method == "SteerRamp":
         return shorten(f"{enum_name('RampSteer', request.how)}({json.dumps(request.tag)})")
+
     if method == "RunAction":
         name = "run"
         options = json.loads(request.arguments_json or "{}")
@@ -137,10 +139,12 @@ class DryRun:
                 )
                 self._has_ended = True
                 self.is_same = request.tag == sent.tag and has_same_values
+
         if self._has_ended:
             raise DryRunEnd
         if method == "StartRestore":
             return b""
+
         command = {
             "id": request.id,
             "tag": request.tag,

@@ -74,6 +74,7 @@ class _Inputs:
                     read.update(self._names)
             if not pending:
                 return digest(*self._texts)
+
             value = pending.popleft()
             if value is None or isinstance(value, int | float | str | bytes | Enum):
                 self._texts.append(str(value))
@@ -116,6 +117,7 @@ class _Inputs:
                 return value
             case set() | frozenset():
                 return sorted(map(str, value))
+
         if not _is_library(value):
             self._names.update(
                 ("__call__", "__getitem__", "__float__"),

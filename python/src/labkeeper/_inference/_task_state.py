@@ -54,9 +54,11 @@ class TaskState(BaseRun):
         """
         if self._cleanup_deadline is None and self._program.running:
             return
+
         self._begin_stop()
         task = self._tasks.current()
         error = sys.exception()
+
         # A future passes the stop on to the thread that waits for it.
         task.is_stop_raised |= isinstance(error, _Stopped)
         # A bare `except:` must not let a run continue that has to fail.

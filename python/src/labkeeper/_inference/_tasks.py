@@ -115,6 +115,7 @@ class Tasks:
                 ):
                     earlier.pop()  # A later process has started this wait again.
                 earlier.append(step)
+
         self.legacy = LegacyReplay(steps, kept_value) if None in by_task else None
         by_task.pop(_DRIVER, None)
         self._replays = {
@@ -200,6 +201,7 @@ class Tasks:
             return self.main
         if not self.is_in_run():
             return self._driver_task
+
         frame = _call_stack.task_frame()
         task: Task | None = getattr(self._local, "task", None)
         if task is None or task.frame is not frame:

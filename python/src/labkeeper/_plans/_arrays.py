@@ -71,6 +71,7 @@ def fetch_measured(
     for tag, reading in measured.items():
         if not reading.is_array:
             continue
+
         arrays[tag] = None
         if not _wire.quality(reading.sample.quality).startswith("bad"):
             latest, arrays[tag] = yield from _fetch(session, tag, until)
@@ -112,6 +113,7 @@ def _fetch(session: Session, tag: str, until: float) -> Plan[tuple[Message, Any]
         yield OpenStream(endpoint, _GET, request, attempt_timeout)
         header = None
         data = bytearray()
+
         try:
             while messages := (yield from read_stream(_GET, attempt_timeout + MESSAGE_TIMEOUT_S)):
                 header = messages[0] if header is None else header
@@ -125,6 +127,7 @@ def _fetch(session: Session, tag: str, until: float) -> Plan[tuple[Message, Any]
                     "Install 0.3 or later on every node.",
                 ) from None
             raise
+
         if header is None:
             raise TransportError("the response has no message")
         if header.element and header.element not in DTYPES:
@@ -133,6 +136,7 @@ def _fetch(session: Session, tag: str, until: float) -> Plan[tuple[Message, Any]
                 "LAB5001",
                 "Upgrade the labkeeper package.",
             )
+
         try:
             return header.reading, to_numpy(
                 header.element, header.shape, data

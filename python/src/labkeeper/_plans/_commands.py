@@ -109,6 +109,7 @@ def set(
     }
     if value is None:
         raise TypeError(f"{tag} cannot be set to None")
+
     outcome = yield from _submit(
         session, "SetSetpoint", fields, value, make_id(key), wait, expires, timeout
     )
@@ -240,6 +241,7 @@ def command(
     """
     if bool(id) == (key is not None):
         raise TypeError("pass either the command's id or its key")
+
     until = session.until(timeout)
     level = _level(wait)
     response = yield from session.nodes.call(
@@ -278,6 +280,7 @@ def wait_on(
     except (Unreachable, Rejected) as failure:
         if failure.code == UNKNOWN_COMMAND and isinstance(known.error, InDoubt):
             raise
+
         outcome = known
         if known.state not in (wait, "verified") and (
             known.error is None or isinstance(known.error, StillGoing)
@@ -349,12 +352,14 @@ def stop(
     except Rejected as error:
         if error.code != _BAD_REQUEST or not _legacy_text.is_stop_unsupported(error.message):
             raise
+
     # A node before version 0.4 can stop only a ramp.
     try:
         yield from _steer(session, tag, "STOP", reason, timeout)
         outcome = "its ramp is being stopped"
     except Rejected as error:
         outcome = error.message
+
     raise errors.NotStopped(
         f"{tag} may still be moving: the node is too old to stop a device; {outcome}",
         _NOT_STOPPED,
@@ -395,6 +400,7 @@ def _steer(
             if error.code == _NOT_STOPPED:
                 raise errors.NotStopped(error.message, error.code, error.remedy) from None
             raise
+
         if not response.unconfirmed:
             return response
         if session.nodes.clock.monotonic() >= until:
@@ -420,6 +426,7 @@ def _submit(
     wait_s = lifetime + GRACE_S if timeout is None else seconds(timeout)
     until = session.until(wait_s)
     send_deadline = min(until, session.until(lifetime))
+
     # The time that a command may also wait in an actor's mailbox.
     mailbox_s = 0.0
     if expires is None and (wait == "committed" or timeout is not None):
@@ -427,6 +434,7 @@ def _submit(
             MAILBOX_S if wait == "committed" else min(max(wait_s - lifetime, 0.0), MAILBOX_S)
         )
     mailbox_ms = round(mailbox_s * 1e3)
+
     if method == "RunAction" and (sender or mailbox_ms or wait == "committed"):
         fields.setdefault(
             "messaging", _messaging(sender, wait, wait_s) | {"mailbox_ms": mailbox_ms}
@@ -451,6 +459,7 @@ def _submit(
                 deadlock._deadlock = cycle
                 raise deadlock
             lifetime += mailbox_s if method == "SetSetpoint" else 0
+
         if hasattr(value, "m_as"):
             unit = fields.get("unit")
             if not unit:
@@ -458,6 +467,7 @@ def _submit(
                 unit = reading.unit
             value = _magnitude(value, tag, unit)
             fields |= {"unit": unit} if "unit" in fields else {}
+
         # A node of version 0.2 would run the action without its arguments. Such a node lists no
         # parameters.
         if "arguments_json" in fields:
@@ -468,6 +478,7 @@ def _submit(
                     "driver tags`."
                 )
                 raise Rejected(f"{tag} takes no named arguments", _BAD_REQUEST, remedy)
+
         fields |= {
             "id": id,
             "value": None if value is None else to_value(value),
@@ -476,6 +487,7 @@ def _submit(
         yield from _control.check_lock(session, tag)
         now = yield from session.nodes.site_time(send_deadline)
         deadline_ms = session.unique_deadline_ms(id, round((now + lifetime) * 1e3))
+
         # A wait of 0 would mean the node's default.
         wait_ms = int(max(1, min(WAIT_MS, (until - session.nodes.clock.monotonic()) * 1e3)))
         fields |= {"deadline_unix_ms": deadline_ms, "wait": level, "wait_ms_max": wait_ms}
@@ -487,10 +499,12 @@ def _submit(
             confirm_setpoint(session, setpoint, response.command)
         if response.command.error.code in _WITHOUT_CONTROL:
             yield from _control.check_lock(session, tag)
+
         until += response.command.action_timeout_ms / 1e3 if timeout is None else 0
         outcome = yield from _follow(
             session, response.command, wait, until, is_fixed=timeout is not None
         )
+
         # The site stores the deadline of the first request with this id, and all retries of this
         # call have the same deadline.
         return (
@@ -503,6 +517,7 @@ def _submit(
             error.remedy = f"Call lab.command({id!r}) for its outcome once the site is reachable."
         elif setpoint and not setpoint.revision:
             session.setpoints.discard(id, "")
+
         state: Literal["in_doubt", "unsent", "rejected"]
         state = (
             "in_doubt"
@@ -552,6 +567,7 @@ def _explain_interrupt(
         id in note for note in getattr(interrupt, "__notes__", ())
     ):
         return
+
     interrupt.add_note(
         f"The command to {tag} may still be executed: call lab.command({id!r}) for its outcome."
     )
@@ -627,6 +643,7 @@ def _follow(
             is_action=is_action,
         )
         raise
+
     return _outcome(
         session,
         status,
@@ -690,6 +707,7 @@ def _outcome(session: Session, status: Message, error: LabError | None = None) -
             status.error.remedy,
         )
         _add_facts(error, status)
+
     steps = {
         enum_name("CommandState", step.state): from_ns(step.time_unix_ns) for step in status.steps
     }
@@ -750,6 +768,7 @@ def _magnitude(quantity: Any, tag: str, unit: str) -> Any:
     # 1/min as the same unit.
     if unit in ("rpm", "1/min"):
         pint_unit = "rpm" if "radian" in dict(quantity.to_root_units().unit_items()) else "1/min"
+
     try:
         return quantity.m_as(pint_unit)
     except (TypeError, AttributeError, ValueError) as error:

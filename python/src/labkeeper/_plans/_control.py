@@ -41,6 +41,7 @@ class ControlLock:
         if kind == "group":
             response = yield from session.call("SiteService/GetSite")
             self._devices = list(response.site.groups[name].devices)
+
         hold_ms = round(self._hold * 1e3)
         yield from session.mutate(
             "ControlService/TakeControl",
@@ -72,6 +73,7 @@ class ControlLock:
         except Rejected as error:
             if error.code != _NOT_HELD:
                 raise
+
             lost = ControlLost(
                 error.message,
                 error.code,
@@ -106,6 +108,7 @@ class ControlLock:
             outer.scope == self.scope for outer in session.locks
         ):
             return
+
         with suppress(LabError):
             # The same user may have acquired the lock in another program since. Releasing it here
             # would take it from that program.

@@ -63,6 +63,8 @@ def await_earlier_setpoints(
 def _await_setpoint(session: Session, setpoint: OpenSetpoint, limit: WaitLimit) -> Plan[bool]:
     """Returns whether the setpoint is settled."""
     clock = session.nodes.clock
+
+    # The site may not know a setpoint that another thread or task is still sending.
     while clock.monotonic() < setpoint.sending_until and limit.time_left() > 0:
         yield Sleep(_SENDING_POLL_S)
 

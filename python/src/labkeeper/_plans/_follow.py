@@ -181,6 +181,7 @@ class Position:
                 for key in ("partial", "counts")
             )
             position = Position(fields["site"], streams, checked, partial, counts)
+
             for segment, *numbers in (
                 *fields["streams"],
                 *fields["checked"],
@@ -235,6 +236,7 @@ class Position:
                     if run.tag.startswith(f"{segment}/")
                 )
                 checked[segment] = epoch, min(times, default=until_ms)
+
         partial = {
             ends: until_ms
             for ends, until_ms in self.partial.items()
@@ -304,6 +306,7 @@ class Position:
             for start, end in ends.values()
         ):
             return {}
+
         # A period is reversed after the site's time was set back.
         return {
             segment: (min(start[1], end[1] - 1), end[1]) for segment, (start, end) in ends.items()
@@ -341,6 +344,7 @@ def follow(
             f"the position is from the site {at.site}, and this is {nodes.site_id}: start again "
             "with everything=True"
         )
+
     # The stream accepts any name, but a query refuses a tag that has never existed.
     found = yield from nodes.with_failover(
         lambda node, _: _query(node, globs, now_ms - 1, now_ms, GAPS_TIMEOUT_S), session.until()
@@ -368,6 +372,7 @@ def follow(
         if is_first:
             is_first = False
             yield Emit(Batch([], str(at)))
+
         runs: list[Message] = []
         try:
             while True:
@@ -381,6 +386,7 @@ def follow(
                                 endpoint, globs, periods, GAPS_TIMEOUT_S * 2**failures
                             )
                             after = replace(after, checked=after.checked | after.ends())
+
                         for part, progress in split(
                             runs, at.yielded_until(message.positions, runs)
                         ):
@@ -392,9 +398,11 @@ def follow(
                                         part, str(at.partly_advanced(message.positions, *progress))
                                     )
                                 )
+
                         at = after
                         runs = []
                         failures = 0
+
                 messages = yield from _next_messages(session, endpoint)
                 if not messages:
                     break
@@ -453,9 +461,11 @@ def _gaps(
     if min(starts) // 86_400_000 != max(ends) // 86_400_000:
         messages, _ = yield Call(endpoint, _CHECK, b"", timeout)
         retained_from_ms = _wire.decode(_CHECK, messages[-1]).from_unix_ms
+
     gaps: dict[str, list[Message]] = {}
     for run in runs:
         gaps.setdefault(run.tag, []).extend(run.gaps)
+
     result = []
     for tag, found in gaps.items():
         start, end = periods.get(tag.partition("/")[0], (0, 0))
@@ -465,6 +475,7 @@ def _gaps(
             reason="HISTORY_GAP_REASON_EXPIRED",
             why="the samples are past their retention",
         )
+
         # A tag that is not recorded would have a gap in every period.
         recorded = [
             gap

@@ -126,8 +126,10 @@ def export(
                             f"{target / name} already exists: choose another folder, or pass "
                             "overwrite=True"
                         )
+
                     with Path(parts, name).open("ab") as file:
                         size += file.write(chunk.data)
+
                 if progress:
                     progress(size)
             return [part.replace(target / part.name) for part in sorted(Path(parts).iterdir())]

@@ -120,6 +120,7 @@ class HoldTimer:
             self._gap_max_s if self._is_in_gap else self._stall_max_s
         ):
             self.restart()
+
         may_be_gap = self.since is not None and quality in _GAP_QUALITIES
         self._is_in_gap = may_be_gap and (
             self._is_in_gap or now - self._corrected_at <= _GAP_BEGINS_WITHIN_S

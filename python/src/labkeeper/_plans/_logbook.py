@@ -122,9 +122,11 @@ def edit_note(
     """
     if isinstance(note, Note) and note.kind != "note":
         raise ValueError(f"only notes can be edited, and this entry is of the kind {note.kind!r}")
+
     number = note.number if isinstance(note, Note) else note
     if number < 1:
         raise ValueError(f"{number} is not the number of a note: they start at 1")
+
     fields: dict[str, Any] = {"number": number, "pinned": pin}
     changes: dict[str, Any] = {
         "text": text,
@@ -143,6 +145,7 @@ def edit_note(
                     "List the notes with `lab.notes()`.",
                 )
             note = _note(found.entries[0])
+
         stored = {
             "text": note.text,
             "about": note.about,

@@ -67,6 +67,7 @@ def complete(
                 part = globs[first : first + _tags.SELECTORS_MAX]
                 response = yield from _request(session, part, until)
                 responses.append(response)
+
         found = {reading.tag: reading for response in responses for reading in response.tags}
         arrays = yield from _arrays.fetch_measured(session, found, until)
         if arrays is not None:
@@ -77,8 +78,10 @@ def complete(
                 _OWNER_UNREACHABLE,
                 "Run `labkeeper cluster status --why`.",
             )
+
         responses = []
         yield Sleep(BACKOFF_S)
+
     readings = _tags.to_readings(globs, found)
     readings._arrays = arrays
     readings._unsettled = unsettled
@@ -118,6 +121,7 @@ def _request(session: Session, globs: list[str], until: float) -> Plan[Message]:
         wait_s = min(max(time_left, 0.001), WAIT_MAX_S)
         request = _wire.encode(_MEASURE, {"selectors": globs, "wait_ms_max": round(wait_s * 1e3)})
         yield OpenStream(endpoint, _MEASURE, request, attempt_timeout)
+
         try:
             return (
                 yield from await_response(
@@ -158,6 +162,7 @@ def await_response(
         messages += received
         if not received:
             break
+
     if len(messages) != 1:
         raise TransportError(f"expected one response message, got {len(messages)}")
     return messages[0]

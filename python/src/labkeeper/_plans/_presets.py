@@ -208,6 +208,7 @@ def save_preset(
             raise Rejected(
                 f"no selected tag has a value to save ({reasons})", "LAB3092", "Select other tags."
             )
+
         differences = dict(sorted(captured.differences.items()))
         warn_of_preset(f"{tag}: {difference}" for tag, difference in differences.items())
         description = captured.preset.description if description is None else description
@@ -225,6 +226,7 @@ def save_preset(
                 "rows must be a dict of tags and values, or a list of labkeeper.PresetRow"
             )
         yield from warn_of_unknown_tags(session, [row.tag for row in rows])
+
     wire = [
         {"tag": row.tag, "value": to_value(row.value), "unit": row.unit, "no_wait": not row.wait}
         for row in rows
@@ -387,6 +389,7 @@ def wait_for_restore(
     """
     if isinstance(restore, Restore) and not restore.rows:
         return restore
+
     until = None if timeout is None else session.nodes.clock.monotonic() + seconds(timeout)
     while True:
         response = yield from session.call("PresetService/ListRestores", id=_id(restore))
@@ -457,6 +460,8 @@ def _start(
     id = make_id(key)
     started = None
     if key is not None:
+        # An earlier call with this key may have started the restore, which is then not compared or
+        # started again.
         known = yield from restores(session)
         started = next((earlier for earlier in known if earlier.id == id), None)
 
@@ -467,6 +472,7 @@ def _start(
         skipped = {skip} if isinstance(skip, str) else set(skip)
         if unknown := skipped - {row.saved.tag for row in review.rows}:
             raise ValueError(f"skip names {sorted(unknown)}, but there is no such row")
+
         rows = [
             row
             for row in review.rows
@@ -478,12 +484,14 @@ def _start(
                 refusals[0].code,
                 "Remove the cause, or use `skip`.",
             )
+
         warn_of_preset(
             warning
             for row in review.rows
             if row.saved.tag not in skipped
             for warning in row.warnings
         )
+
         if not rows:
             if session.actor.startswith("program "):
                 # The site checks the equal rows after an outage. Below feature level 4, it rejects
@@ -499,6 +507,7 @@ def _start(
                     if error.code not in (_BAD_REQUEST, _LEVEL_NEEDED):
                         raise
             return Restore("", review.name, "done")
+
         request = {
             **query,
             "name": review.name,

@@ -81,6 +81,7 @@ def screen(session: Session, name: str, *, revision: int | None = None) -> Plan[
             f"revision {response.revision.revision} deleted the screen {name}: choose another from "
             "screen_revisions()"
         )
+
     images = {}
     for file, digest in sorted(response.images.items()):
         image = yield from session.call("ScreenService/GetImage", hash=digest)
@@ -142,6 +143,7 @@ def save_screen(
         "expected_revision": expected_revision,
         "reason": reason,
     }
+
     # The images travel to a node, to the leader, and to the followers. Timeouts allow for links of
     # 1 Mbit/s.
     waits = 3 * sum(map(len, files.values())) / 125_000

@@ -36,6 +36,7 @@ def select_if_required(session: Session, tag: str, value: Value | None) -> Plan[
     spec = configured.site.devices[device].tags[name]
     if not spec.HasField("select_ms") or (value is not None and value == from_value(spec.safe)):
         return None
+
     key = make_id(None)
     wire_value = None if value is None else to_value(value)
     response = yield from session.mutate(

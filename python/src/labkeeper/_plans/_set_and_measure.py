@@ -74,6 +74,7 @@ def set_and_measure(
     for tag, value in setpoints.items():
         request = yield from _setpoint(session, str(tag), value, reason, until)
         requests.append(request)
+
     try:
         response = yield from _send(session, requests, globs, measure_s, until)
         if not response.HasField("measured"):
@@ -97,6 +98,7 @@ def set_and_measure(
         for request in requests:
             _explain_interrupt(interrupt, request["tag"], request["id"], may_ramp=True)
         raise
+
     try:
         return (
             yield from _readings(
@@ -131,6 +133,7 @@ def _setpoint(
         reading = yield from _tags.read(session, tag)
         fields["unit"] = reading.unit
         value = _magnitude(value, tag, fields["unit"])
+
     fields["value"] = _wire.to_value(value)
     yield from _control.check_lock(session, tag)
     now = yield from session.nodes.site_time(until)
@@ -243,6 +246,7 @@ def _readings(
             raise Unreachable(
                 failure.message, failure.code, "Run `labkeeper cluster status --why`."
             )
+
     # After another failure, a separate measurement succeeds at another node, or raises the usual
     # error.
     return complete(

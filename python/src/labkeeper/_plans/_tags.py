@@ -145,6 +145,7 @@ def watch(
     endpoint, update = yield from nodes.with_failover(open_stream, session.until())
     if must_exist:
         _check_named_tags_exist(globs, update)
+
     while True:
         yield Emit(update)
         try:
@@ -157,6 +158,7 @@ def watch(
             # A permanent refusal, such as for a revoked token, is raised when the stream is
             # reopened.
             nodes.failed(endpoint)
+
         yield Sleep(BACKOFF_S)
         timeout = RECONNECT_S
         while True:
@@ -186,11 +188,13 @@ class WatchState:
         """
         if not messages:
             raise TransportError("the node ended the watch")
+
         before = self._metadata
         if is_new_stream:
             self._metadata = {}
             self._index = ColumnIndex({})
             self._skipped += self._skipped_at_node
+
         cells: dict[str, RawSample] = {}
         for message in messages:
             self._update_metadata(message)
@@ -202,9 +206,11 @@ class WatchState:
                 cells.update(samples)
             else:
                 cells = samples
+
             for tag in message.removed:
                 cells.pop(tag, None)
             self._skipped_at_node = message.skipped
+
         removed = (
             () if before is self._metadata else tuple(sorted(before.keys() - self._metadata.keys()))
         )
@@ -232,6 +238,7 @@ class WatchState:
     def _update_metadata(self, message: Message) -> None:
         if not message.readings and not message.removed:
             return
+
         units_unchanged = all(
             reading.unit == self._metadata.get(reading.tag, {}).get("unit")
             for reading in message.readings
@@ -242,6 +249,7 @@ class WatchState:
         }
         for tag in message.removed:
             self._metadata.pop(tag, None)
+
         if message.removed or not units_unchanged:
             self._index = ColumnIndex(self._metadata)
 
@@ -284,6 +292,7 @@ def covering(tags: Iterable[str]) -> list[str]:
 def ramp_of(message: Message) -> RampStatus | None:
     if not message.HasField("ramp"):
         return None
+
     ramp = message.ramp
     remaining_s = ramp.time_to_target_s if ramp.HasField("time_to_target_s") else None
     return RampStatus(
@@ -355,6 +364,7 @@ def _metadata(reading: Message) -> dict[str, Any]:
             time=time,
             lost=lost,
         )
+
     return {
         "unit": reading.unit,
         "owner": reading.owner,

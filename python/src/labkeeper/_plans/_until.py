@@ -96,6 +96,7 @@ def until(
             if isinstance(step, Emit):
                 if tag in step.item.removed:
                     raise _tags.no_such_tag_error(tag)
+
                 current = newest.update(step.item.get(tag), session.nodes.clock.now())
                 if current is not None and (tag in step.item or current is not reading):
                     reading = current
@@ -120,6 +121,7 @@ def until(
             if isinstance(step, OpenStream):
                 endpoint = step.endpoint
                 hold.restart()
+
             is_last_read = (
                 isinstance(step, ReadStream)
                 and reading is not None
@@ -134,6 +136,7 @@ def until(
                 step = watch.throw(error)
             else:
                 step = watch.send(result)
+
     duration = f" for {seconds(lasting):g} s" if seconds(lasting) else ""
     doubt = ", but no new one has confirmed it" if is_met and not poll.has_arrived else ""
     raise TimeoutError(
@@ -223,9 +226,11 @@ class Condition:
                 f"the condition must be a function, such as `lambda value: value == {holds!r}`; or "
                 "use near=, above= or below="
             )
+
         for name, limit in self.limits.items():
             if not isinstance(limit, numbers.Real) or math.isnan(limit):
                 raise TypeError(f"{name}={limit!r}: expected a plain number in the tag's unit")
+
         if (near is None) != (within is None) or (within is not None and within < 0):
             raise ValueError(
                 "near and within belong together, and within cannot be negative: for example, "
@@ -236,6 +241,7 @@ class Condition:
                 f"no value is both above {above} and below {below}; to wait for either, pass a "
                 "function"
             )
+
         self._holds = holds
         self._near = near
         self._within = within or 0
@@ -245,6 +251,7 @@ class Condition:
     def is_met_by(self, reading: Reading) -> bool:
         if reading.access == "write":
             raise ValueError(f"{reading.tag} is write-only, so it has no value to wait for")
+
         value: Any = reading.value
         if not reading.is_good or value is None:
             return False
@@ -255,6 +262,7 @@ class Condition:
             )
         if self._holds is None and not self.limits:
             return bool(value) and value == value  # NaN is not equal to itself.
+
         return bool(
             (self._near is None or self._near - self._within <= value <= self._near + self._within)
             and (self._above is None or value > self._above)

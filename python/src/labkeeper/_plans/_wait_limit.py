@@ -127,6 +127,8 @@ class WaitLimit:
             self._cover(clock.monotonic() + deadline_s - clock.now())
             return
 
+        # This may need the configuration, so it waits until the time is nearly over. Most commands
+        # end earlier.
         if self._is_extended or self.time_left() > GRACE_S:
             return
         self._is_extended = True

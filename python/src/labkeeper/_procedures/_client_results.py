@@ -34,6 +34,8 @@ def encode(value: Any) -> Any:
         return {"client": None}
 
     if kind.__module__.startswith(_PACKAGE) and _is_plain_class(kind) and not _is_message(value):
+        # Stored journals contain these names, including the private ones, so renaming a field
+        # changes the format.
         fields = {name: encode(field) for name, field in vars(value).items()}
         return {"class": [kind.__module__, kind.__name__], "fields": fields}
     if isinstance(value, Mapping):

@@ -70,6 +70,7 @@ class OutputClaims(SequencedRun):
                     f"the run cannot set {result.conflict}; to wait for that run instead, list "
                     "the outputs in the class's held_outputs"
                 )
+
             if result.state == "awaited":
                 self._await_release()
                 has_waited = True

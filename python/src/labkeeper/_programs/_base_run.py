@@ -159,6 +159,7 @@ class BaseRun(RunRows, RunWaits):
         """
         self._has_returned = True
         self.activity = "waiting for the outcomes of its commands"
+
         while pending := self._check_commands():
             is_stopped = is_stopped or not self._program.running
             if is_stopped or has_failed or self._failure:
@@ -171,6 +172,7 @@ class BaseRun(RunRows, RunWaits):
                         f"{unstarted[0].tag} was not written within the cleanup_timeout; check the "
                         "device"
                     )
+
                 if is_late or not (
                     unstarted
                     or (
@@ -204,11 +206,13 @@ class BaseRun(RunRows, RunWaits):
         failure = self._failure
         if not (journal.is_complete or is_procedure or self._are_commands_retained()):
             raise self._too_old()
+
         code_change = (
             ""
             if journal.code == self._code
             else f"the code has changed from {journal.code} to {self._code}"
         )
+
         # Neither form of program can replay the steps of the other.
         has_other_form = any(
             "task" in step.replay if is_procedure else step.is_page for step in journal.steps
@@ -216,6 +220,7 @@ class BaseRun(RunRows, RunWaits):
         may_resume = self._program.resume_after_code_change and not has_other_form
         if code_change and not failure and not may_resume:
             failure = f"{code_change}, so the run was stopped instead of resumed; check its devices"
+
         is_stopping = (
             bool(failure)
             or not self._program.running
@@ -231,6 +236,7 @@ class BaseRun(RunRows, RunWaits):
                 {"node": self._own_node(), **notes},
             )
         )
+
         if is_stopping:
             attempts = sum(
                 step.kind == "resume" and step.name == _RESUMED_TO_STOP for step in journal.steps

@@ -60,6 +60,7 @@ class JournaledHold:
             timer.observe(self._lab.read_grants(self._paths), now)
         if timer.update(is_met, now, reading.quality):
             return True
+
         if self._stored_since not in (None, timer.since):
             self._stored_since = None
             self._journal.write_hold(self._key, None)
@@ -67,6 +68,7 @@ class JournaledHold:
             grants = self._lab.read_grants(self._paths)
             self._checked_at = now
             timer.observe(grants, now)
+
             # With another epoch, this process is about to be killed. The next one needs the grants
             # from before the correction.
             if self._is_journaled and grants and self._epoch in (None, grants[0].epoch):

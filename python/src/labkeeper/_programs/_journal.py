@@ -362,10 +362,12 @@ class Journal:
         self.written_at = self.started_at = lab.monotonic()
         self.feature_level = 0
         """The site's level when this process took the run. It is 0 at a node before version 0.6."""
+
         try:
             stored = self._read(device=device, limit=1, linearizable=True).run
             if is_resumed and stored.id != run:
                 return  # The run started before the site had journals.
+
             self._identity = {
                 "device": device,
                 "run": run,
@@ -377,6 +379,7 @@ class Journal:
             if error.code not in (_UNKNOWN_CALL, _LEVEL_NEEDED):
                 raise
             return
+
         self.is_stored = True
         opened = read_last_run(lab, device)
         self.record = opened.record if opened.HasField("record") else None
@@ -388,6 +391,7 @@ class Journal:
             offset = self._clock_offset(self._append())
             if abs(offset - before) < _TIME_STEP_MIN_S:
                 break
+
         self.feature_level = opened.feature_level
         self.started_at = opened.run.started_unix_ns / 1e9 + offset
         self._count = len(self.steps)
@@ -409,6 +413,7 @@ class Journal:
         """
         if not defer:
             self.before_write(step)
+
         with self._lock:
             if not self.is_complete:
                 return
@@ -475,6 +480,7 @@ class Journal:
         """Learns whether the run is suspended, and by how much a pause has extended this wait."""
         if not self.is_stored or step.number < 0 or step.wait is None or step.deadline is None:
             return
+
         page = self._read(device=self._identity["device"], limit=1, **{"from": step.number})
         self.is_suspended = page.suspended
         for stored in page.run.steps:
@@ -510,6 +516,7 @@ class Journal:
     def _flush(self) -> None:
         steps = self._deferred
         self._deferred = {}
+
         for step in steps.values():
             fields = {
                 name: getattr(step, name)
@@ -570,8 +577,10 @@ class Journal:
                     step.wait = stored.wait_ms / 1e3
                     step.deadline = stored.deadline_unix_ns / 1e9 + offset
                 self.steps.append(step)
+
             if len(self.steps) >= page.step_count:
                 break
+
         self.code = page.run.code
         self.is_full = page.run.full
         self.ending = (

@@ -165,10 +165,12 @@ class OpenCommands:
                 return True
             outcome = failure
             is_final = True
+
         if outcome.state == "superseded" or (
             outcome.state == "cancelled" and command.may_be_cancelled
         ):
             return True
+
         command.tag = outcome.tag
         command.outcome = outcome
         return is_final and not command.has_failed

@@ -41,6 +41,7 @@ def to_plain(value: Any) -> Any:
     """
     if hasattr(value, "m_as"):
         return [to_plain(value.magnitude), str(value.units)]
+
     value = value.tolist() if hasattr(value, "tolist") else value
     if isinstance(value, Mapping):
         return {str(to_plain(key)): to_plain(item) for key, item in value.items()}
@@ -76,6 +77,7 @@ def encode_result(value: object, bytes_max: int = RESULT_BYTES_MAX) -> str:
     except (TypeError, ValueError) as error:
         remedy = "return numbers, texts, readings, lists and dicts"
         raise TypeError(f"the step's result cannot be stored as JSON: {error}; {remedy}") from None
+
     if size > bytes_max:
         raise ValueError(
             f"the step's result has {size} bytes of JSON, more than {bytes_max}; write it "
@@ -195,6 +197,7 @@ def encode_outcome(outcome: Outcome) -> dict[str, Any]:
     }
     fields["ramp"] = outcome.ramp and dataclasses.asdict(outcome.ramp)
     fields["error"] = None if outcome.error is None else encode_error(outcome.error)
+
     # A command that was never sent still has the caller's value, which may be of any type and size.
     fields["value"] = outcome.value if _is_json(outcome.value) else str(outcome.value)[:300]
     # The other fields are empty by default.

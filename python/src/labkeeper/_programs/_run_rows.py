@@ -125,6 +125,7 @@ class RunRows(RunOutputs):
             failure = ""
             if buffer is None or self._has_lost_rows:
                 return
+
             buffer.close_batch()
             try:
                 while buffer.batches:
@@ -134,6 +135,7 @@ class RunRows(RunOutputs):
             except LabError as error:
                 self._has_lost_rows = True
                 failure = f"the rows from {buffer.acknowledged} on cannot be stored: {error}"
+
         if failure:
             self.fail(failure)
 
@@ -176,6 +178,7 @@ class RunRows(RunOutputs):
         if self._buffer is None and not self._has_lost_rows:
             if not self._has_rows():
                 raise Failed("record() needs feature level 4; run `labkeeper cluster level raise`")
+
             self._rows_attempt = self.journal.attempt
             try:
                 self._buffer = self._take_over_rows() if self._is_resumed else RowBuffer()

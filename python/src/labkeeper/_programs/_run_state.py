@@ -136,8 +136,10 @@ class RunState(ABC):
             if name not in self._kept:
                 self._kept[name] = value
                 self.journal.write(Step("parameter", name, "done", json.dumps(value)))
+
         if self._is_resumed:
             return
+
         self.record.store_start(self._kept)
         if unknown := sorted(self.record.parameters.keys() - parameters.keys()):
             self.fail(f"{unknown[0]} is not a kept tag, so it cannot be a parameter of a start")

@@ -130,6 +130,7 @@ class TimerAction(Action):
                 "@timer needs a plain method without arguments; give a period by name, like "
                 '@timer(every="10s")'
             )
+
         self.every_s = None if every is None else seconds(every)
         if self.every_s is not None and self.every_s < _EVERY_MIN_S:
             raise ValueError(
@@ -153,6 +154,7 @@ class TimerAction(Action):
                     "a timer runs only as an action, and needs feature level 4; see `labkeeper "
                     "cluster level`"
                 )
+
             if even_if_not_due or getattr(actor, self.name).remaining == 0:
                 # This comes first, so that the method can start or cancel its own timer.
                 due = self._next_due(getattr(actor, self.due_tag), _now(actor))
@@ -175,6 +177,7 @@ class TimerAction(Action):
                 f"{owner.__name__}.{self.due_tag} is needed for the timer {name}; give it another "
                 "name"
             )
+
         description = f"When the timer {name} is due, in seconds since 1970; 0 if it is not running"
         alarm = {
             "name": "failed",

@@ -65,6 +65,7 @@ def program_run(session: Session, program: str) -> Plan[ProgramRun | None]:
     run, steps = yield from read_journal(session, program)
     if run is None:
         return None
+
     end = run.end
     ended = from_ns(run.end.time_unix_ns) if run.HasField("end") else None
     state = end.state or "running"
@@ -94,6 +95,7 @@ def read_journal(session: Session, program: str) -> Plan[tuple[Message, list[Mes
         if steps and page.run.id != run.id:
             steps = []  # A new run has replaced the journal between two pages.
             continue
+
         # The state comes from the first page, so that a run that has ended never has outdated
         # steps.
         run = run if steps else page.run

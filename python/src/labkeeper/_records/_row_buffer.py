@@ -90,6 +90,7 @@ def to_cells(
     unsettled_tags = set(unsettled)
     cells: dict[str, Cell] = {"time": (_TIME, None, 1, _pack_int(int(time_s * 1e6) * 1_000))}
     for name, value in row.items():
+        # This is the most common value, and it needs none of the checks below.
         if type(value) is float:
             cells[name] = _FLOAT, None, 1, _pack_float(value)
             continue
@@ -182,6 +183,7 @@ def split_unit(name: str, value: Any) -> tuple[Any, str | None]:
                 "yourself"
             )
         return value.to_numpy() if value.is_array else value.checked(), unit or value.unit
+
     if hasattr(value, "m_as"):
         return (value.m_as(unit), unit) if unit else (value.magnitude, f"{value.units:~}")
     return value, unit
@@ -198,6 +200,7 @@ def _to_cell(name: str, value: Any, unit: str | None) -> Cell:
             raise TypeError(f"{name}: a {value.dtype} cannot be recorded; convert it to seconds")
         else:
             value = value.item()
+
     if isinstance(value, bool):
         return ("bool", None), unit, 1, bytes([value])
     if isinstance(value, str):
@@ -238,6 +241,7 @@ def _to_array(name: str, value: Any, unit: str | None) -> Cell:
         # A program can record a waveform without NumPy.
         with contextlib.suppress(struct.error):
             return ("f64", ()), unit, len(value), struct.pack(f"<{len(value)}d", *value)
+
     numpy = _import_numpy()
     try:
         # A list has no element type, and its first row may hold only whole numbers.
@@ -246,8 +250,10 @@ def _to_array(name: str, value: Any, unit: str | None) -> Cell:
         )
     except (TypeError, ValueError) as error:
         raise TypeError(f"{name}: this is not an array of real numbers: {error}") from None
+
     if isinstance(value, numpy.ma.MaskedArray):
         array = value.astype("float64").filled(numpy.nan)
+
     if array.dtype.name not in _ELEMENTS:
         raise TypeError(
             f"{name}: an array of {array.dtype} cannot be recorded; convert it with astype(float)"
@@ -257,6 +263,7 @@ def _to_array(name: str, value: Any, unit: str | None) -> Cell:
             f"{name}: an array can have {_DIMENSIONS_MAX} dimensions, and only the first can be "
             f"empty, not {array.shape}"
         )
+
     data = array.astype(array.dtype.newbyteorder("<"), copy=False).tobytes()
     return (_ELEMENTS[array.dtype.name], array.shape[1:]), unit, array.size, data
 
@@ -345,6 +352,7 @@ class RowBuffer:
             size += len(data)
             if kind[0] == "text" and is_mark(str(name), "text"):
                 counts = counts.plus(name, [data.decode()])
+
             column = columns.get(name)
             is_unusual = (
                 is_unusual
@@ -352,11 +360,13 @@ class RowBuffer:
                 or column.kind != kind
                 or (unit is not None and unit != column.unit)
             )
+
         if size > _ROW_BYTES_MAX:
             raise ValueError(
                 f"a row can have {_ROW_BYTES_MAX >> 20} MiB, not {size >> 20}; record its arrays "
                 "in several rows"
             )
+
         if is_unusual:
             # An empty cell only has to create its column, and fits any existing one.
             cells = {
@@ -365,6 +375,7 @@ class RowBuffer:
                 if cell[2] != ABSENT or name not in columns
             }
             self._check(cells)
+
         # Each row also has a length in every column.
         if (
             self._open_bytes + size + 4 * rows * (len(columns) + len(cells)) > _BATCH_BYTES_MAX
@@ -375,6 +386,7 @@ class RowBuffer:
             rows = 0
         if is_unusual:
             cells = self._adapt(cells)
+
         try:
             for name, (kind, _, length, data) in cells.items():
                 column = columns[name]
@@ -384,6 +396,7 @@ class RowBuffer:
                         self._unroundable[name] = integer
                 if len(column.lengths) < rows:
                     column.lengths += [ABSENT] * (rows - len(column.lengths))
+
                 column.lengths.append(length)
                 column.data += data
         except BaseException:
@@ -391,6 +404,7 @@ class RowBuffer:
                 column.truncate(rows)
             raise
 
+        # No call comes between these changes, so a KeyboardInterrupt cannot separate them.
         self._open_rows = rows + 1
         self._open_bytes += size
         self.row_count += 1
@@ -422,6 +436,7 @@ class RowBuffer:
         """Moves the rows that were added since the last call into a batch."""
         if not (rows := self._open_rows):
             return
+
         messages = []
         for name, column in self._columns.items():
             element, inner = column.kind
@@ -432,6 +447,7 @@ class RowBuffer:
                     name=name, unit=column.unit, lengths=lengths, data=bytes(column.data), **fields
                 )
             )
+
         batch = RowBatch(
             self.row_count - rows, self.row_count, messages, self.position, self._open_bytes
         )
@@ -478,6 +494,7 @@ class RowBuffer:
                     f"the column {name} holds the integer {self._unroundable[name]}, which a float "
                     "in this column would round; convert the value with int(), or use a new name"
                 )
+
         if len(self._columns.keys() | cells.keys()) > _COLUMNS_MAX:
             raise ValueError(f"a run can have {_COLUMNS_MAX} columns; record an array instead")
 

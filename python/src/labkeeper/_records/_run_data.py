@@ -115,6 +115,7 @@ def load_run(
             (page.page_rows, [column for column in page.columns if arrays or not column.array])
         )
         done += page.page_rows
+
         # A takeover may drop rows that were not acknowledged.
         total = page.row_count if total is None else min(total, page.row_count)
         if progress:
@@ -163,6 +164,7 @@ def follow_run(
                 )
             )
             first_row += page.page_rows
+
         if first_row >= page.row_count:
             if page.ended:
                 return

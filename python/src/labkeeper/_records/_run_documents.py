@@ -67,6 +67,7 @@ def run_settings(session: Session, run: RunRecord | int) -> Plan[dict[str, RunSe
             _RUN_STATE_CONFLICT,
             record.warning or remedy,
         )
+
     return {
         tag: RunSetting(found["value"], found["unit"], found["quality"], found["setpoint"])
         for tag, found in document.items()
@@ -166,6 +167,7 @@ def store_settings(session: Session, id: int) -> Plan[None]:
         # An action has neither a reading nor a setpoint.
         if reading.access == "read" or (reading.access == "write" and not reading.setpoint):
             continue
+
         is_json = not isinstance(reading.value, float) or math.isfinite(reading.value)
         value = reading.value if is_json else None
         setpoint = reading.setpoint.value if reading.setpoint else None

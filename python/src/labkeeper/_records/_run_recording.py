@@ -107,6 +107,7 @@ class RecordingState:
         """Returns whether the caller must wait for the site."""
         if self._ending or not self.id:
             raise RuntimeError("this run is not in progress; start one with lab.record_run()")
+
         cells = to_cells(
             {**row, **values} if row else values,
             self._session.nodes.clock.now(),
@@ -115,6 +116,7 @@ class RecordingState:
         )
         with self._buffer_lock:
             self._buffer.add(cells)
+
         if self._refusal:
             raise self._refusal
         return len(self._buffer.batches) >= BATCHES_MAX
@@ -123,6 +125,7 @@ class RecordingState:
         with self._buffer_lock:
             self._buffer.close_batch()
             batches = list(self._buffer.batches)
+
         try:
             for batch in batches:
                 yield from _run_data.append_rows(self._session, self.id, 1, batch)
@@ -134,6 +137,7 @@ class RecordingState:
                 record = yield from _runs.get_run(self._session, self.id)
                 failure = self._why_ended(record) or error
                 self._refusal = failure
+
             failure.add_note(
                 f"The rows from {self.acknowledged} on are not acknowledged. They are in "
                 "run.unacknowledged."

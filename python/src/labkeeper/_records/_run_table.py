@@ -108,19 +108,23 @@ class RunData:
             raise KeyError(
                 f"the run has no column {name!r}; its columns are {', '.join(self._shown)}"
             )
+
         numpy = _import("numpy")
         column = self._columns[name]
         if not column.array and column.element != "text" and self._is_full(name):
             return self._elements(name)
+
         lengths = self._lengths(name)
         if column.element == "text":
             return _split(b"".join(part.data for part in self._parts(name)), lengths, bytes.decode)
+
         elements = self._elements(name)
         is_present = lengths >= 0
         if column.array:
             if len(lengths) and lengths.min() == lengths.max() > 0:
                 return elements.reshape(len(lengths), -1, *column.inner_shape)
             return _split(elements, lengths, lambda flat: flat.reshape(-1, *column.inner_shape))
+
         missing = {"bool": None, "time": numpy.datetime64("NaT", "ns")}.get(
             column.element, numpy.nan
         )
@@ -158,6 +162,7 @@ class RunData:
             if column.element == "time":
                 values = pandas.DatetimeIndex(values).tz_localize("UTC")
             columns[name] = _objects(values) if values.ndim > 1 else values
+
         frame = pandas.DataFrame(
             columns,
             pandas.RangeIndex(self.first_row, self.first_row + len(self), name="row"),
@@ -201,6 +206,7 @@ class RunData:
                 f"the index {invalid[0]!r} is not a scalar column; the columns are "
                 f"{', '.join(self._shown)}"
             )
+
         row = "row"
         while row in self._shown:
             row += "_"

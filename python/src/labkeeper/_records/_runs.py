@@ -158,6 +158,7 @@ def start_run(
         raise ValueError(
             'name the program, such as "furnace/anneal"; for a run of this script, use record_run'
         )
+
     fields = {
         "program": program,
         "label": label,
@@ -312,6 +313,7 @@ def edit_run(
     """
     if position is not None and position < 1:
         raise ValueError(f"position={position}: the next run has position 1")
+
     fields = {
         "label": label,
         "parameters": parameters_to_wire(parameters),
@@ -358,6 +360,7 @@ def runs(
     """
     if isinstance(where, Mapping):
         where = [f"{name}=={from_value(to_value(value))}" for name, value in where.items()]
+
     times = yield from _times(session, since_unix_ns=start, until_unix_ns=end)
     request: dict[str, Any] = {name: unix_ms * 1_000_000 for name, unix_ms in times.items()}
     request |= {"text": search, "program": program, "label": label, "state": state, "user": user}
@@ -370,6 +373,7 @@ def runs(
         found += map(record_from_wire, page.runs)
         if page.warning:
             warnings.warn(page.warning, NoMatchWarning, stacklevel=1)
+
         if not page.next_before_id:
             break
         request["before_id"] = page.next_before_id

@@ -235,11 +235,13 @@ class Nodes:
                 tried = set()
                 factor = min(2 * factor, BACKOFF_FACTOR_MAX)
                 continue
+
             tried.add(endpoint)
             timeout = max(
                 ATTEMPT_TIMEOUT_S, min(ATTEMPT_TIMEOUT_S * factor, until - self.clock.monotonic())
             )
             may_take_effect = False
+
             try:
                 if (
                     self.clock.monotonic() - self._status_times.get(endpoint, -math.inf)
@@ -261,10 +263,12 @@ class Nodes:
                     break
                 if not _is_transient(refusal):
                     raise _rejection(refusal) from None
+
                 # Even after "no leader" the write is in doubt, because the node may have made
                 # earlier attempts of its own.
                 in_doubt |= may_take_effect
             self.failed(endpoint)
+
         details = "; ".join(f"{endpoint}: {why}" for endpoint, why in failures.items())
         if in_doubt:
             raise InDoubt(
@@ -272,6 +276,7 @@ class Nodes:
                 "LAB4008",
                 "Check its outcome before you retry.",
             )
+
         if untrusted:
             raise Unreachable(
                 f"the certificate of {', '.join(sorted(untrusted))} is not trusted ({details})",
@@ -326,6 +331,7 @@ class Nodes:
         began = self.clock.monotonic()
         if began < self._next_quorum_check.get(endpoint, -math.inf) or not self._site:
             return False
+
         self._next_quorum_check[endpoint] = began + QUORUM_CHECK_EVERY_S
         for other in sorted(self.order, key=lambda other: other != endpoint):
             try:
@@ -339,6 +345,7 @@ class Nodes:
                     self.failed(endpoint)
                     self.order = tuple(dict.fromkeys((other, *self.order)))
                 return other != endpoint
+
         self._next_quorum_check[endpoint] += QUORUM_CHECK_BACKOFF * (self.clock.monotonic() - began)
         return False
 
@@ -367,6 +374,7 @@ class Nodes:
             raise TransportError("it belongs to no site, because it was removed")
         if not status.initialised:
             raise TransportError("it belongs to no site")
+
         self._check_is_own_site(status)
         self._site = self._site or status.site_id
         if date is not None:

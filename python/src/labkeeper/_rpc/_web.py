@@ -91,6 +91,7 @@ class GrpcWebCodec:
         """Processes received bytes. Empty data means that the connection was closed."""
         if not data:
             raise TransportError("the node closed the connection")
+
         try:
             self._http.receive_data(data)
             while not self.is_complete and (event := self._http.next_event()) is not h11.NEED_DATA:
@@ -116,12 +117,14 @@ class GrpcWebCodec:
         status = self._status.get(b"grpc-status", b"")
         if self._body or not status.isdigit():
             return TransportError("the response is truncated")
+
         try:
             code, metadata = _wire.code_and_metadata(
                 binascii.a2b_base64(self._status.get(b"grpc-status-details-bin", b"") + b"==")
             )
         except (binascii.Error, _wire.DecodeError):
             return TransportError("the response has an invalid status")
+
         default = (
             b"the node is too old for this request; upgrade it"
             if status == _UNIMPLEMENTED
@@ -152,6 +155,7 @@ class GrpcWebCodec:
                 raise TransportError(f"invalid frame of kind {flag} with {end} bytes")
             if len(body) < end:
                 return
+
             frame = bytes(memoryview(body)[_HEADER_BYTES:end])
             del body[:end]
             if flag == _MESSAGE:

@@ -93,11 +93,13 @@ def to_value(value: Any) -> Message:
     """Converts a bool, a number or a string to a `Value` message. Accepts numpy scalars too."""
     if has_masked(value):
         raise ValueError("a masked element has no value")
+
     value = unwrap(value)
     if isinstance(value, bool):
         return pb.Value(boolean=value)
     if isinstance(value, str):
         return pb.Value(text=value)
+
     if isinstance(value, numbers.Integral):
         integer = int(value)
         if not -(2**63) <= integer < 2**64:

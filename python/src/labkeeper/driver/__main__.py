@@ -130,6 +130,7 @@ def _with_device(
         raise ConfigError(f"{name}: {error}; see `labkeeper site check`") from None
     if old.get("driver", "python") != "python":
         raise ConfigError(f"{args.device} has the driver {old['driver']}; choose another --device")
+
     # A device that is new to the site keeps its options from `labkeeper dev`. Its link may have led
     # to a simulator, so that is not kept.
     from_dev = (not old and handover.remembered(args.original, args.device)) or Device(code.module)
@@ -157,6 +158,7 @@ def _with_device(
     }
     if missing := [f"--{key}" for key in ("segment", "link") if not device[key]]:
         raise ConfigError(f"{name} has no device {args.device} yet; give {' and '.join(missing)}")
+
     if not segments:
         text = _site_file.add_segment(text, str(device["segment"]))
     elif device["segment"] not in segments:
@@ -164,6 +166,7 @@ def _with_device(
             f"{name} has no segment {device['segment']}; add it, or choose one of: "
             f"{', '.join(segments)}"
         )
+
     tables = _site_file.tags(cls)
     value_actions = _site_file.value_actions(cls)
     previous = None
@@ -171,6 +174,7 @@ def _with_device(
         previous = tables
     elif old:
         previous = installed_tags(str(old.get("digest")), str(old.get("class")))
+
     text, notes = _site_file.update_site(
         text,
         args.device,
@@ -180,6 +184,7 @@ def _with_device(
         value_actions=value_actions,
         previous=previous,
     )
+
     text, carried = _with_protections(args, text, cls)
     notes += carried
     if needed := _link_packages.missing(
@@ -190,11 +195,13 @@ def _with_device(
             f"warning: the link needs {' and '.join(needed)}; add that to the driver's "
             "dependencies, as `driver deploy` does"
         )
+
     if from_dev.settings and not args.set:
         notes.append(
             "the settings are those of `labkeeper dev`: "
             f"{json.dumps(from_dev.settings, ensure_ascii=False)}"
         )
+
     project = code.title.rpartition(" ")[0]
     for other, keys in site.get("devices", {}).items():
         has_project = isinstance(keys, dict) and str(keys.get("code")).rpartition(" ")[0] == project
@@ -203,6 +210,7 @@ def _with_device(
                 f"{other} keeps other code of {project}; to update it, repeat this with --device "
                 f"{other}"
             )
+
     summary = (
         f"{name}: {args.device} is {cls.__name__} of {code.title} ({device['digest']}), with "
         f"{len(tables)} tags"
@@ -303,6 +311,7 @@ def _paired_host(
         0 < (node.get("level") or 0) < LEVEL_WITH_ID for node in site.nodes().values()
     ):
         return None
+
     if isinstance(site, _deploy.Cli) and (args.endpoint or "").endswith(".sock"):
         if re.search(r"(?m)^host\.", site.query("secret", "ls")):
             raise ConfigError(
@@ -310,6 +319,7 @@ def _paired_host(
                 "--endpoint HOST:PORT"
             )
         return None
+
     api = _site_api(args)
     return (
         _paired_hosts.PairedHost(api, address)
@@ -338,6 +348,7 @@ def deploy(args: argparse.Namespace) -> None:
             f"the code mentions {', '.join(needed)}, which would not be installed; move it away, "
             f"or {_data_remedy(needed)}"
         )
+
     _warn_about_left_out_files(code)
     handover.check_is_other_site(args.original, args.endpoint)
     site = _site(args)
@@ -354,10 +365,12 @@ def deploy(args: argparse.Namespace) -> None:
     platforms = _lock.HOST_PLATFORMS if paired else _lock.NODE_PLATFORMS
     _lock.lock(code, args.wheels, upgrade=args.upgrade, platforms=platforms)
     digest = code.digest()
+
     with tempfile.TemporaryDirectory() as scratch:
         file = args.site.resolve() if args.site else Path(scratch, "site.toml")
         if not args.site:
             site.save_site(file)
+
         # Find mistakes in the device before the installation, which can take minutes.
         with _new_version(
             file, _with_device(args, code, file.read_bytes(), installed_tags)[0]
@@ -366,6 +379,7 @@ def deploy(args: argparse.Namespace) -> None:
             device = tomllib.loads(_deploy.decode_site_file(planned.read_bytes())[0])["devices"][
                 args.device
             ]
+
         cls = code.load(device["class"])
         link = device["link"]
         if not link.startswith("host://"):
@@ -378,8 +392,10 @@ def deploy(args: argparse.Namespace) -> None:
         else:
             node_dirs = _deploy.driver_dirs(site.nodes(), digest)
             _deploy.install_everywhere(code, targets, options, args.wheels, node_dirs)
+
         if code.digest() != digest:
             raise ConfigError(f"{code.folder} changed during the installation; run this again")
+
         _deploy.await_reports(site, list(targets), digest)
         echo(
             "the driver host has it" if paired else ", ".join(f"{name} has it" for name in targets),
@@ -387,10 +403,12 @@ def deploy(args: argparse.Namespace) -> None:
         )
         if not args.fail_run:  # A run may have started during the installation.
             _deploy.check_no_run_fails(site, args.device, cls, digest)
+
         # The user's file may have other changes, so they are confirmed. The active configuration
         # may have changed, so it is fetched again.
         version = None if args.site else site.save_site(file)
         _update_file(args, code, file, installed_tags)
+
         # A change of the active configuration may undo an edit in the browser. Version 0.3 has
         # neither such edits nor the flag.
         overwrite = not args.site and site.undoes_browser_edits(file)
@@ -445,6 +463,7 @@ def host(args: argparse.Namespace) -> None:
     files = HostFiles(args.state)
     files.prepare()
     _host.log_to(_host.log_file(files.log))
+
     try:
         # A paired host gets its code from `deploy`.
         needs_no_code = (
@@ -457,6 +476,7 @@ def host(args: argparse.Namespace) -> None:
         # Nobody sees the terminal of a host that has started at boot.
         _host.log.error("cannot start: %s", error, exc_info=not isinstance(error, ConfigError))
         raise
+
     _host.log_to(logging.StreamHandler())
     with server:
         if not args.at_boot:
@@ -471,6 +491,7 @@ def host(args: argparse.Namespace) -> None:
                 flush=True,
             )
             server.serve_forever()
+
     command = [
         sys.executable,
         "-P",
@@ -653,6 +674,7 @@ def _add_host_options(parsers: dict[Callable[..., None], argparse.ArgumentParser
         parsers[command].add_argument(
             "--state", type=Path, required=True, metavar="FILE", help=state_help
         )
+
     parsers[host].add_argument(
         "--at-boot",
         action="store_true",
@@ -662,6 +684,7 @@ def _add_host_options(parsers: dict[Callable[..., None], argparse.ArgumentParser
         parsers[command].add_argument(
             "address", metavar="HOST:PORT", help="the host's address, as in the device's link"
         )
+
     parsers[invite].add_argument(
         "--for",
         dest="lifetime",
@@ -679,6 +702,7 @@ def _add_host_options(parsers: dict[Callable[..., None], argparse.ArgumentParser
     parsers[join].add_argument(
         "--to", required=True, metavar="HOST:PORT", help="any node of the site"
     )
+
     for command in (deploy, invite, unpair):
         parsers[command].add_argument(
             "--endpoint", metavar="HOST:PORT", help="as for other commands"
@@ -718,12 +742,14 @@ def _parser() -> argparse.ArgumentParser:
         parsers[command].set_defaults(command=command)
         if command in (invite, join, unpair, reset):
             continue
+
         if command is wrap:
             parsers[command].add_argument(
                 "source",
                 metavar="LIBRARY:MODULE.CLASS",
                 help="such as pymeasure:keithley.Keithley2400",
             )
+
         parsers[command].add_argument(
             "dir",
             metavar="DIR",
@@ -732,6 +758,7 @@ def _parser() -> argparse.ArgumentParser:
             default=".",
             help="the driver's directory or file",
         )
+
         if command is not install:
             parsers[command].add_argument(
                 "--class",
@@ -739,6 +766,7 @@ def _parser() -> argparse.ArgumentParser:
                 metavar="NAME",
                 help="the driver class; required if there are several",
             )
+
     for command in (run, check, deploy, tags, host):
         parsers[command].add_argument(
             "--set",
@@ -748,6 +776,7 @@ def _parser() -> argparse.ArgumentParser:
             metavar="NAME=VALUE",
             help="an argument of __init__",
         )
+
     for command in (run, check):
         link = parsers[command].add_mutually_exclusive_group(required=True)
         link.add_argument(
@@ -767,14 +796,17 @@ def _parser() -> argparse.ArgumentParser:
         parsers[command].add_argument(
             "--timeout", type=seconds, default="1s", help="timeout of one method call (default: 1s)"
         )
+
     for command in (run, check, wrap):
         parsers[command].add_argument(
             "--gate",
             action="store_true",
             help="the link is a `labkeeper gate`; this disconnects a node from it",
         )
+
     for command in (host, twin):
         parsers[command].add_argument("--listen", required=True, metavar="HOST:PORT")
+
     parsers[run].add_argument("--count", type=_count, help="exit after this many refreshes")
     parsers[check].add_argument(
         "--write",
@@ -785,6 +817,7 @@ def _parser() -> argparse.ArgumentParser:
         "--site", type=Path, default="site.toml", metavar="FILE", help="default: site.toml"
     )
     parsers[tags].add_argument("--device", required=True, metavar="NAME")
+
     for command in (deploy, tags):
         parsers[command].add_argument(
             "--segment",
@@ -800,6 +833,7 @@ def _parser() -> argparse.ArgumentParser:
             action="store_true",
             help="replace the site's limits and other keys with the class's",
         )
+
     # `deploy` passes this.
     parsers[install].add_argument(
         "--node-dir", type=Path, action="append", default=[], help=argparse.SUPPRESS
@@ -811,6 +845,7 @@ def _parser() -> argparse.ArgumentParser:
         metavar="DIR",
         help="default: %(default)s",
     )
+
     for command in (deploy, install):
         parsers[command].add_argument(
             "--wheels",
@@ -823,6 +858,7 @@ def _parser() -> argparse.ArgumentParser:
             action="store_true",
             help="reinstall, for example after an upgrade of Python or labkeeper",
         )
+
     _add_wrap_options(parsers[wrap])
     _add_deploy_options(parsers[deploy])
     _add_host_options(parsers)
@@ -841,6 +877,7 @@ def main(words: list[str] | None = None) -> None:
     escape_unencodable_output()
     words = sys.argv[1:] if words is None else words
     args = _parser().parse_args(words)
+
     try:
         args.words = words
         args.original = getattr(args, "dir", None)

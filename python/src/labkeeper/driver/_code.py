@@ -75,6 +75,7 @@ class Code:
             raise ConfigError(
                 f"{file}: {error}; it needs [project] with name and version"
             ) from None
+
         self.dependencies = texts(file, project, "dependencies")
         self._data = texts(file, settings, "tool.labkeeper.data")
         if (
@@ -123,6 +124,7 @@ class Code:
             )
         except (ValueError, NotImplementedError):  # The pattern is invalid or absolute.
             matches = []
+
         if names := self._visible(file for match in matches for file in (match, *match.rglob("*"))):
             return names
         raise ConfigError(

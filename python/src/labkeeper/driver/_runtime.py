@@ -120,6 +120,7 @@ class NodeLink(Link):
         with self._runtime.interrupts.allowed(False):
             self._runtime.send(**fields)
             response = self._runtime.inbox.get()
+
         if response.HasField("failure"):
             self._failure = to_exception(response.failure)
             if not self._receipts and isinstance(self._failure, ConnectionError):
@@ -128,6 +129,7 @@ class NodeLink(Link):
                     f"{GATE_REMEDY}"
                 )
             raise self._failure
+
         if not self._receipts and response.received.startswith(GATE_REFUSALS):
             self._failure = ConnectionError(f"the address is a gate; {GATE_REMEDY}")
             raise self._failure
@@ -322,6 +324,7 @@ class Runtime:
             self._report_doubt()
             if kind == "action":
                 return {"action": {"interrupted": str(interrupted)}}
+
             # A `DeviceError` keeps the link open. From a setter, it would mean that nothing was
             # done.
             return {
@@ -337,6 +340,7 @@ class Runtime:
             ConfigError,
             *self._driver.expected,
         )
+
         if isinstance(self._driver.link, Link):
             kind = request.WhichOneof("kind")
             self._driver.link._begin_request(
@@ -346,6 +350,7 @@ class Runtime:
             if self._follows_other_device:
                 self._follows_other_device = False
                 self._driver.link._discard_input()
+
         try:
             match request.WhichOneof("kind"):
                 case "hello":
@@ -379,10 +384,12 @@ class Runtime:
                     self._arm()
                     if self._transport:
                         self._transport.connect()
+
                     with self._guard.skipping_refused():
                         with link_failure_as_cause(self._driver.link):
                             self._driver.open()
                         self._is_open = True
+
                         # An action that an error has interrupted can run its cleanup only over an
                         # open link.
                         self._actions.stop()
@@ -394,8 +401,10 @@ class Runtime:
                     self._is_open = False
                     if request.close:
                         self._long_setters.end_all("its device was reconfigured or handed over")
+
                     with contextlib.suppress(*expected), self._guard.skipping_refused():
                         (self._driver if was_open else self._driver.link).close()
+
                     # Before version 0.4, a node sends the same request for a reconnect.
                     if request.close and self._guard.is_active:
                         self._send_last_pushes()
@@ -420,6 +429,7 @@ class Runtime:
                 f"the node speaks protocol {hello.protocol}, its runtime {PROTOCOL}; install it "
                 "with the node's version"
             )
+
         replace_sleep()
         if hello.link == "none":
             from ._execution._clock_reads import watch_clocks
@@ -427,12 +437,14 @@ class Runtime:
             watch_clocks()
         if hello.has_guard and (node := self._port.peer()):
             _serial_lock.join_node(node, self._on_serial_port_locked)
+
         cls = Code(self._folder).load(hello.class_name)
         if is_program(cls) != (hello.link == "none"):
             raise ConfigError(
                 f'{cls.__name__} is {"a" if is_program(cls) else "not a"} Program; link = "none" '
                 "is required for programs only"
             )
+
         settings = {key: from_value(value) for key, value in hello.settings.items()}
         check_settings(cls, settings)
         self._members = members(cls)
@@ -446,11 +458,13 @@ class Runtime:
         self._long_setters.device_timeout = hello.timeout_ms / 1000 or 1.0
         if hello.has_guard:
             self._guard.install(cls)
+
         with self._guard.skipping_refused():
             self._driver = cls(**settings)
         self._getters = Getters(self._driver, self._report_doubt)
         with self._push_condition:
             self._pushes.start(hello.extra_credit)
+
         actor_errors = ActorErrors(self._driver) if is_program(cls) else None
         vars(self._driver).update(
             _push=self._push,
@@ -526,6 +540,7 @@ class Runtime:
                 value = getattr(self._driver, name)()
             if member.element is None:
                 return to_wire(member.plain(value))
+
             unit = member.keys.get("unit", "")
             for part in () if value is None else to_parts(name, value, member.element, unit):
                 self.send(array_part=part)
@@ -543,9 +558,11 @@ class Runtime:
             noting_reads(reads),
         ):
             value = getattr(self._driver, name)()
+
         if has_link(self._driver):
             link._discard_late_responses()
             return link._receipts != receipts
+
         self._report_doubt()  # Only close() and open() can discard the input.
         return bool(reads) and value is not None
 
@@ -563,6 +580,7 @@ class Runtime:
         member = self._members[write.tag]
         value = self._value(write)
         _check_not_late(begin_by)
+
         with self._guard.requested(member):
             if isinstance(member, Kept):
                 vars(self._driver)[write.tag] = member._to_stored(from_value(write.value))

@@ -41,12 +41,15 @@ def tags(cls: type[Driver]) -> dict[str, Keys]:
             keys["type"] = f"array({member.element})" if member.element else "array"
         if keys.get("poll", "") is None:
             keys["poll"] = False
+
         # Every reading is recorded by default, including one that was requested.
         if keys.get("record") == "on_request":
             del keys["record"]
+
         for key in ("limits", "valid"):
             if isinstance(keys.get(key), tuple | list):
                 keys[key] = dict(zip(("min", "max"), keys[key], strict=True))
+
         if "tolerance" in keys:
             keys["verify"] = {"readback": name, "tolerance": keys.pop("tolerance")}
         if "relative_tolerance" in keys:
@@ -60,9 +63,11 @@ def tags(cls: type[Driver]) -> dict[str, Keys]:
             action_keys: Keys = {
                 key: keys.pop(key) for key in ("probe", "within", "timeout") if key in keys
             }
+
             # The keyword `safe` is the tag's safe value, so a safe action is declared in a table.
             if isinstance(declared := keys.get("action"), dict) and declared.get("safe"):
                 action_keys["safe"] = True
+
             # A selection and a safe value cover only the tag's value, and a node cannot map a named
             # argument to a bool value.
             if member.parameters.names and not (
@@ -82,6 +87,7 @@ def tags(cls: type[Driver]) -> dict[str, Keys]:
             del keys["poll"]
         elif name in setters(cls):
             keys["access"] = "rw"
+
         if name in long_setters(cls):
             keys["done"] = f"{name}_done"
         tables[name] = json.loads(json.dumps(keys))
@@ -115,6 +121,7 @@ def declared_alive(class_tags: dict[str, Keys]) -> str | Keys | None:
     declared = {tag: keys["alive"] for tag, keys in class_tags.items() if keys.get("alive")}
     if len(declared) > 1:
         raise ConfigError(f"{' and '.join(declared)} have the keyword alive; keep it at one tag")
+
     for tag, condition in declared.items():
         if condition is not True and not isinstance(condition, dict):
             raise ConfigError(
@@ -203,12 +210,14 @@ def _narrowed(subject: str, in_site: Any, in_class: Keys, before: Keys) -> Any:
         isinstance(side.get(key), int | float) for side in (in_site, in_class) for key in _OPEN
     ):
         return in_site
+
     limits = dict(in_site)
     before = _OPEN | before
     if in_class["min"] > before["min"]:
         limits["min"] = max(in_site["min"], in_class["min"])
     if in_class["max"] < before["max"]:
         limits["max"] = min(in_site["max"], in_class["max"])
+
     if limits["min"] > limits["max"]:
         raise ConfigError(
             f"{subject} is {_value(in_site)}, which is outside the class's {_value(in_class)}; "
@@ -223,6 +232,7 @@ def _merged(subject: str, key: str, in_site: Any, in_class: Any, before: Any) ->
     """
     if in_class is None:
         return (None, f"{subject} is removed") if is_equivalent(in_site, before) else (in_site, "")
+
     merged = in_site
     if in_class != before and is_equivalent(in_site, before):
         # The user may have added keys to a table.
@@ -234,6 +244,7 @@ def _merged(subject: str, key: str, in_site: Any, in_class: Any, before: Any) ->
         )
     elif key == "limits":
         merged = _narrowed(subject, in_site, in_class, before or {})
+
     if merged != in_site:
         return merged, f"{subject} changes from {_value(in_site)} to {_value(merged)}"
     if is_equivalent(in_site, in_class):
@@ -289,6 +300,7 @@ def update_site(
             is_replaced = key in in_class and (overwrite or key in CLASS_KEYS)
             if is_replaced or (key not in in_class and key not in before):
                 continue
+
             if overwrite_changed:
                 merged[key] = (
                     in_site[key] if in_class.get(key) == before.get(key) else in_class.get(key)
@@ -333,12 +345,15 @@ def update_site(
             preserved = ["timeout", "needs_value", "safe"]
             if action:
                 preserved.append("within")
+
             keys["action"] = {
                 key: before[key] for key in preserved if key in before and key not in declared
             } | action or True
+
         # A node runs a stop and a safe action without a value.
         if isinstance(action := keys.get("action"), dict) and (tag in stops or action.get("safe")):
             keys["action"] = {key: action[key] for key in action if key != "needs_value"} or True
+
         if (
             tag in value_actions
             and before
@@ -356,11 +371,13 @@ def update_site(
                     f"{tag} takes its value without a name; --overwrite adds the name, which needs "
                     "feature level 3"
                 )
+
         change(
             ["devices", name, "tags", tag],
             merge(f"{tag}.", old, keys, old_class)
             | {key: None for key in ("pushed", "action", "duration") if key not in keys},
         )
+
     for tag in configured:
         if tag in previous:
             del intended["devices"][name]["tags"][tag]

@@ -103,6 +103,7 @@ class Bench:
             # A program has no instrument. Its bench offers only `run_program`.
             link = "own"
             settings = None
+
         kind = _address.parse(link.replace("{twin}", "localhost:1")).kind
         if kind in ("host", "none"):
             raise ConfigError(
@@ -112,6 +113,7 @@ class Bench:
             raise ConfigError(
                 f"{link!r} cannot be a gate; give the gate's address as tcp://HOST:PORT"
             )
+
         self._server = TwinServer(self.cls) if "{twin}" in f"{link}{settings}" else None
         twin_address = self._server.address if self._server else ""
         self._link = _address.parse(link.replace("{twin}", twin_address))
@@ -170,6 +172,7 @@ class Bench:
             )
         if not isinstance(members(self.cls)[tag], Pushed):
             return from_value(self._call(self.timeout, read=tag).done)
+
         self._call(self.timeout, describe=True)  # Raises if the pushing thread has crashed.
         with self._push_condition:
             if not self._push_condition.wait_for(lambda: tag in self._pushed, self.timeout):
@@ -274,6 +277,7 @@ class Bench:
                     step("STOP")
                 raise
             reply = step("RESUME")
+
         if reply.HasField("interrupted"):
             raise OSError(reply.interrupted)
         return json.loads(reply.returned or "null")
@@ -356,6 +360,7 @@ class Bench:
                 f"{self.cls.__name__} is a program; test it with run_program, or in `labkeeper "
                 "demo`"
             )
+
         if self._process:
             self._call(OPEN_S, close=False)
         else:
@@ -386,6 +391,7 @@ class Bench:
             "settings": self._settings,
             "timeout_ms": int(self.timeout * 1000),
         }
+
         try:
             self._call(
                 START_S,
@@ -414,6 +420,7 @@ class Bench:
             if not message.HasField("push"):
                 responses.put(message)
                 continue
+
             with self._push_condition:
                 pushed.update(
                     (sample.tag, from_value(sample.value)) for sample in message.push.samples
@@ -440,10 +447,12 @@ class Bench:
         while True:
             if request:
                 self._process.send(pb.ToDriver(**request))
+
             try:
                 message = self._responses.get(timeout=max(0, deadline + GRACE_S - time.monotonic()))
             except queue.Empty:
                 message = pb.FromDriver(ended=f"it hung for {seconds + GRACE_S:g} s{remedy}")
+
             match message.WhichOneof("kind"):
                 case "send" | "receive":
                     wait = message.receive / 1000 if message.HasField("receive") else self.timeout
@@ -472,6 +481,7 @@ class Bench:
         try:
             if not self._stream:
                 raise ConnectionError("the link is closed")
+
             if message.send.afresh:
                 self._stream.setblocking(False)
                 with contextlib.suppress(BlockingIOError):

@@ -109,6 +109,7 @@ class StoppableSignalW(SignalW[V]):
                 continue
             if not is_resumed:
                 return
+
             try:
                 await self._start(value, timeout)
             except Superseded:
@@ -315,8 +316,10 @@ class Detector(StandardReadable):
         """
         for _, backend in self._backends:
             backend.store(None)
+
         tags = [tag for tag, _ in self._backends]
         cause = "the devices have not been read yet"
+
         try:
             async with asyncio.timeout(self._timeout):
                 while True:
@@ -332,5 +335,6 @@ class Detector(StandardReadable):
                     await asyncio.sleep(MEASURE_AGAIN_AFTER_S)
         except TimeoutError:
             raise TimeoutError(f"no new good sample within {self._timeout} s: {cause}") from None
+
         for tag, backend in self._backends:
             backend.store(readings[tag])

@@ -47,6 +47,7 @@ def _types_of(reading: Reading) -> tuple[type, ...]:
         return (bool,)
     if reading.type.startswith(("string", "text")):
         return (str,)
+
     # A scaled register has an integer type, but float values.
     return (
         (float,)
@@ -112,6 +113,7 @@ class TagBackend(SignalBackend[V]):
         # 2, and "off" must not become true.
         if value is None or self._type(value) != value:
             raise ValueError(f"{value!r} is not a valid {self._type.__name__} for {self._write}")
+
         if self._stopped_with is not None:
             if self._stopped_with:
                 self._unreached = value
@@ -121,6 +123,7 @@ class TagBackend(SignalBackend[V]):
                 "LAB3016",
                 "Set it again if it is still needed.",
             )
+
         move = Move(
             self._lab, self._write, self._type(value), self._moves[-1] if self._moves else None
         )

@@ -94,6 +94,7 @@ class Move:
                 ),
             ]
             raise
+
         self.has_ended = outcome.state not in (*_PENDING, *_UNVERIFIED, "in_doubt")
         if self._is_stop_planned and isinstance(outcome.error, Cancelled):
             # An error would fail a paused plan when it resumes. The signal then sends the setpoint
@@ -107,6 +108,7 @@ class Move:
         """
         if self.has_ended:
             return
+
         self._is_stop_planned = is_planned
         try:
             await self._stop_command(await asyncio.shield(self._commit))
@@ -120,6 +122,7 @@ class Move:
     async def _stop_command(self, committed: Outcome) -> None:
         if committed.state in ("rejected", "unsent"):
             return
+
         try:
             state = (await self._lab.command(committed.id)).state
         except Rejected as error:
@@ -129,6 +132,7 @@ class Move:
         if state not in _PENDING:
             await self._stop_device(committed)
             return
+
         try:
             await self._lab.ramp(self._tag).stop(REASON)
         except Rejected as error:
@@ -139,6 +143,7 @@ class Move:
                 # Cancelling a write in flight would leave the device's value unknown.
                 await self._lab.command(committed.id, wait="written", timeout=_ARRIVAL_S)
             await self._stop_device(committed)
+
         # The owner may be writing one more step.
         outcome = await self._lab.command(committed.id, wait="written")
         if isinstance(outcome.error, StillGoing):
@@ -149,9 +154,11 @@ class Move:
         outcome = await self._lab.command(committed.id)
         if outcome.state not in (*_PENDING, "written", *_UNVERIFIED):
             return
+
         setpoint = (await self._lab.read(self._tag)).setpoint
         if setpoint and setpoint.revision > outcome.revision:
             return
+
         try:
             await self._lab.stop(self._tag, reason=REASON)
         except NotStopped as error:

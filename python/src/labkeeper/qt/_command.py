@@ -138,6 +138,7 @@ class CommandWidget(QWidget):
         problem = self._feed.problem(self._tag)
         if reading is not None and reading.access == "write" and not self._feed.trouble:
             problem = ""  # A write-only tag has no quality.
+
         self._show_control(reading)
         text = ""
         colour = GREY
@@ -159,6 +160,7 @@ class CommandWidget(QWidget):
                 return
             text, colour = self._idle_status(reading)
             tip = f"set by {reading.setpoint.actor}" if reading.setpoint else ""
+
         self.status.say(
             text if problem in text else f"{text} ({problem})" if text else problem, colour, tip
         )

@@ -65,8 +65,10 @@ class ConfirmDialog(QDialog):
         column = QVBoxLayout(self)
         for widget in (self.question, self._second_user, self.status, buttons):
             column.addWidget(widget)
+
         self.finished.connect(self._closed)
         self.confirm_button.setAutoDefault(False)
+
         if selection and selection.needs_countersignature:
             self.countersign_button.setDefault(True)
         else:
@@ -74,6 +76,7 @@ class ConfirmDialog(QDialog):
             self.cancel_button.setDefault(True)
             self.cancel_button.setFocus()
             self._second_user.hide()
+
         if selection:
             lab = feed.lab
             feed.poll(
@@ -82,6 +85,7 @@ class ConfirmDialog(QDialog):
                 lambda: execute_plan(lab, _selection.countersigner, selection),
                 self._checked,
             )
+
         timer = QTimer(self)
         timer.timeout.connect(self._refresh)
         timer.start(CHECK_EVERY_MS)
@@ -121,6 +125,7 @@ class ConfirmDialog(QDialog):
             self.status.say(f"The selection expires in {max(0, math.ceil(left_s))} s.", GREY)
         else:
             self.status.say("")
+
         is_approved = not (selection and selection.needs_countersignature) or bool(
             self._countersigner
         )
@@ -169,6 +174,7 @@ def countersign_as(lab: Lab, selection: Selection, name: str, password: str) -> 
             "LAB8001",
             "Run `labkeeper login`, and restart the screen.",
         )
+
     with Lab(lab.endpoints, token="", timeout=lab._session.timeout) as second:
         second._settings = copy(lab._settings)
         second._settings.token = execute_plan(lab, _selection.log_in, name, password)

@@ -47,6 +47,7 @@ class Plot(QWidget):
         for axis in axes.values():
             axis.setTextPen(self.palette().text().color())
             axis.enableAutoSIPrefix(False)
+
         self.legend = QLabel()
         self.status = MessageLabel()
         self.legend.setTextFormat(Qt.TextFormat.RichText)
@@ -143,6 +144,7 @@ def log_ticks(low: float, high: float) -> list[float]:
             math.log10(n * step)
             for n in range(math.ceil(10**low / step), math.floor(10**high / step) + 1)
         ]
+
     factors = (1, 2, 5) if high - low < 3 else (1,)
     decades = range(math.floor(low), math.ceil(high) + 1, math.ceil((high - low) / 10))
     return [

@@ -32,14 +32,17 @@ class UnitAxes:
         """
         if (units, log) == (self._units, self._log):
             return
+
         self._remove_added_axes()
         self._units = units
         self._log = log
         left = self._item.getAxis("left")
         left.showLabel(False)
+
         for number, unit in enumerate(dict.fromkeys(units.values())):
             curves = [curve for curve in units if units[curve] == unit]
             axis = self.by_unit[unit] = self._add_axis(unit, curves, left) if number else left
+
             # The label has the colour of a curve that is alone on its axis.
             pen = (
                 pyqtgraph.mkPen(curves[0].opts["pen"])
@@ -60,6 +63,7 @@ class UnitAxes:
         axis.enableAutoSIPrefix(False)
         self._item.layout.addItem(axis, _ROW, _FIRST_COLUMN + len(self._views))
         self._item.scene().addItem(view)
+
         # The plot's own view keeps the mouse. The other units are zoomed at their axes.
         view.setZValue(self._item.getViewBox().zValue() - 1)
         view.setMouseEnabled(x=False)
@@ -70,6 +74,7 @@ class UnitAxes:
             self._item.removeItem(curve)
             curve.setLogMode(False, self._log)
             view.addItem(curve)
+
         self._views[unit] = view
         return axis
 

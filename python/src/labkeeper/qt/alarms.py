@@ -136,6 +136,7 @@ class AlarmList(QWidget):
             self.table.addTopLevelItem(row)
             if selected and (selected.name, selected.occurrence) == (alarm.name, alarm.occurrence):
                 self.table.setCurrentItem(row)
+
         self.table.verticalScrollBar().setValue(scrolled)
         empty = (
             f"no alarms whose names start with {self._prefix!r}" if self._prefix else "no alarms"
@@ -212,9 +213,11 @@ def _row(alarm: Alarm) -> QTreeWidgetItem:
     colours = COLOURS.get(alarm.priority) if alarm.active and not is_silenced else None
     font = row.font(0)
     font.setBold(not alarm.acknowledged and not is_silenced)
+
     for column in range(row.columnCount()):
         if column <= 2:
             row.setFont(column, font)
+
         row.setToolTip(column, as_tip(f"{message(alarm)}\n{advice(alarm)}"))
         if colours is None:
             row.setForeground(column, QColor(GREY))

@@ -90,6 +90,7 @@ class Switch(_StateControl):
             button.setCheckable(True)
             button.setAutoDefault(False)
             row.addWidget(button)
+
         self.off_button.clicked.connect(self._switch_off)
         self.on_button.clicked.connect(self._switch_on)
         self._add_control(pair)
@@ -185,6 +186,7 @@ class Choice(_StateControl):
                 # The code is stored as text, because a QVariant may truncate a 64-bit integer.
                 action.setData(str(code))
                 self.menu.addAction(action)
+
         self.button.setEnabled(bool(labels))
         self.button.setText(
             _literal(value_text(reading, reading.value, ".5g")) if reading is not None else ""

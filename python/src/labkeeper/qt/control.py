@@ -112,6 +112,7 @@ class ControlButton(QWidget):
         else:
             self._next_action = result[0]
             self.status.say(result[1])
+
         self.button.setText(self._next_action)
         self.button.setEnabled(True)
 
@@ -125,6 +126,7 @@ class ControlButton(QWidget):
     def _show(self, result: list[Holder] | Exception) -> None:
         if not self.button.isEnabled():
             return
+
         if self._next_action == GIVE and self._control and (lost := self._control.lost):
             self.button.setEnabled(False)
             self._feed.ask(self, self._exit_stack.close, lambda _: self._done(lost))

@@ -173,6 +173,7 @@ class Curve(Plot):
         fetch = self._wants_array or self._wants_measure
         if self._is_busy or not self._tag or not (fetch or (self._wants_redraw and self._data)):
             return
+
         self._is_busy = True
         self._wants_array = False
         self._wants_measure = False
@@ -197,6 +198,7 @@ class Curve(Plot):
             # replaced it.
             if isinstance(result, Exception) or result[0] is not self._data:
                 self.status.setVisible(isinstance(result, Exception))
+
             self._show_quality()
             if isinstance(result, Exception):
                 self.status.complain(result)
@@ -218,6 +220,7 @@ def _fetch(lab: Lab, tag: str, measure: bool) -> _Data:
         raise ValueError(f"{tag} has the shape {y.shape}, but a curve needs one dimension")
     if not reading.x:
         return _Data(np.arange(len(y)), y, "index")
+
     axis = lab.measure(reading.x) if measure else lab.array(reading.x)
     if axis.value is None or axis.to_numpy().shape != y.shape:
         # The x tag may be read only on request, or less often than the curve.
@@ -242,6 +245,7 @@ def reduce(x: Array, y: Array, visible: Range | None = None) -> tuple[Array, Arr
             y = y[part]
     if len(y) <= 2 * INTERVALS:
         return x.astype(float), y
+
     starts = np.linspace(0, len(y), INTERVALS, endpoint=False).astype(int)
     y = np.where(np.isfinite(y), y, np.nan)
     extremes = np.column_stack([np.fmin.reduceat(y, starts), np.fmax.reduceat(y, starts)])

@@ -72,6 +72,7 @@ class Feed(QObject):
     def __init__(self, lab: Lab, hz: int = 10, parent: QObject | None = None) -> None:
         if (application := QCoreApplication.instance()) is None:
             raise RuntimeError("create the QApplication before the Feed")
+
         super().__init__(parent)
         self.lab = lab
         self.trouble = "connecting"
@@ -158,6 +159,7 @@ class Feed(QObject):
         """
         if tag == "":
             return "no tag"
+
         reading = self.reading(tag)
         if reading is not None:
             return reading.quality.partition(":")[2].replace("_", " ")
@@ -303,9 +305,11 @@ class Feed(QObject):
         )
         for tag in self._subscribers if has_changed else updates:
             self._due.update(self._subscribers.get(tag, ()))
+
         for subscriber in list(self._due):
             if subscriber not in self._due:
                 continue  # An earlier callback has ended this subscription.
+
             show = subscriber.show()
             if show is None or not isalive(show.__self__):
                 self._forget(subscriber)
@@ -314,6 +318,7 @@ class Feed(QObject):
             ):
                 self._due.discard(subscriber)
                 show(subscriber.tag)
+
         if has_changed:
             self.troubleChanged.emit(trouble)
 

@@ -93,6 +93,7 @@ class Lamp(QWidget):
         if isinstance(value, str):
             value = None
             problem = "the tag is not a boolean or a number"
+
         text = (
             "" if value is None else state_name(reading, bool(value), self._on_text, self._off_text)
         )

@@ -126,6 +126,7 @@ class Trend(Plot, QWidget):
     def _draw(self) -> None:
         if not self.isVisible() or not self.curves:
             return
+
         lab = self._feed.lab
         tags = list(self.curves)
         span_s = self._span_s
@@ -136,6 +137,7 @@ class Trend(Plot, QWidget):
                 lambda: lab.history(tags, f"-{span_s:f}s", points=POINTS),
                 lambda result: self._loaded(tags, result),
             )
+
         now = lab.now().timestamp()
         self.plot.setXRange(now - span_s, now, padding=0)
         readings = {curve: self._feed.reading(tag) for tag, curve in self.curves.items()}
@@ -148,9 +150,11 @@ class Trend(Plot, QWidget):
             points = np.concatenate([self._history[tag], np.array(self._live[tag]).reshape(-1, 2)])
             if len(points) and not self._feed.problem(tag):
                 points = np.vstack([points, (max(now, points[-1, 0]), points[-1, 1])])
+
             values, has_omitted = drawable(points[:, 1], self._log)
             if has_omitted:
                 omitted.add(tag)
+
             # The curve is drawn as steps, because the history has a sample only where the value
             # changed.
             curve.setData(
@@ -161,12 +165,14 @@ class Trend(Plot, QWidget):
     def _loaded(self, tags: list[str], history: History | Exception) -> None:
         if tags != list(self.curves):
             return
+
         self.status.setVisible(isinstance(history, Exception))
         self._reload_at = time.monotonic() + RELOAD_EVERY_S
         if isinstance(history, Exception):
             self.status.complain(history)
             self._reload_soon()
             return
+
         table = columns(history)
         # Both the minimum and the maximum of each interval are drawn, so that no spike is averaged
         # away.
@@ -181,8 +187,10 @@ class Trend(Plot, QWidget):
             )
             while len(times) and self._live[tag] and self._live[tag][0][0] < times[-1]:
                 self._live[tag].popleft()
+
         for shade in self.shades:
             self.plot.removeItem(shade)
+
         spans = {
             (gap.start.timestamp(), gap.end.timestamp())
             for gap in history.gaps

@@ -64,6 +64,7 @@ class ValueLabel(MessageLabel):
         if reading is None or reading.value is None:
             self.say(f"({self._feed.problem(tag)})", GREY, tag)
             return
+
         # The tag's digits or decimals replace the default format.
         spec = (
             reading.number_format
@@ -156,6 +157,7 @@ class SetpointField(CommandWidget, QWidget):
             or (reading is not None and self._is_behind(reading))
         ):
             return
+
         text = ""
         if reading is not None:
             text = value_text(
@@ -198,10 +200,12 @@ def parse(reading: Reading, typed: str) -> Value:
     """
     if reading.type.startswith(("string", "text")):
         return typed
+
     text = typed.strip()
     for code, label in reading.labels.items():
         if label.casefold() == text.casefold():
             return bool(code) if reading.type == "bool" else code
+
     if reading.type == "bool":
         if text.lower() not in _BOOLEANS:
             raise ValueError(f"{typed!r} is neither on nor off")

@@ -140,6 +140,7 @@ class Process:
                 stderr=log,
                 process_group=group,
             )
+
         self.process = process
         self._is_frozen = False
         until(
@@ -285,6 +286,7 @@ class Cluster:
                 writes,
             ]
             self.plant.start()
+
         first, *others = self.nodes.values()
         first.start()
         self.cli(
@@ -294,6 +296,7 @@ class Cluster:
             first.endpoint,
             *(["--closed", "--admin", "ann"] if self.closed else []),
         )
+
         for node in others:
             node.start()
             code = (
@@ -304,6 +307,7 @@ class Cluster:
             self.cli(
                 "cluster", "join", "--to", first.advertised, "--endpoint", node.endpoint, *code
             )
+
         if self.text:
             self.apply(self.text)
 

@@ -56,6 +56,7 @@ def simulate(
             f"[{min(unknown)}] cannot be simulated: use the labkeeper package that has the node's "
             "version"
         )
+
     site = copy.deepcopy({key: value for key, value in original.items() if key in _KEPT})
     result = Simulation(site)
     addresses = dict[str, str]()
@@ -81,6 +82,7 @@ def simulate(
             "security",
         ):
             table.pop(key, None)
+
     for name, device in site.get("devices", {}).items():
         own = original["devices"][name]
         keys = with_profile(original, own)
@@ -108,6 +110,7 @@ def simulate(
                 f"{name}: the driver {keys['driver']} cannot be simulated: use the package that "
                 "has the node's version"
             )
+
         if isinstance(fence, dict) and "gate" in fence:
             fence = fence | {"gate": local(fence["gate"])}
             result.gates[fence["gate"]] = device.get("address") or device["link"].removeprefix(

@@ -42,6 +42,7 @@ class Drivers:
                 "its driver opens its own connection, which may lead to the real instrument; pass "
                 "`settings` for it"
             )
+
         code = self._find(device["code"].rpartition(" ")[0])
         settings = device.get("settings", {}) | (settings or {})
         if is_tcp or any("{twin}" in str(value) for value in settings.values()):
@@ -51,12 +52,14 @@ class Drivers:
                 if cls.twin is None:
                     raise NotSimulated(f"{cls.__name__} has no twin")
                 self._shared[key] = TwinServer(cls)
+
             twin = self.twins[name] = self._shared[key]
             settings = {
                 k: v.replace("{twin}", twin.address) if isinstance(v, str) else v
                 for k, v in settings.items()
             }
             link = f"tcp://{twin.address}" if is_tcp else link
+
         keys = {
             "code": code.title,
             "digest": self._link_code(code),
@@ -79,6 +82,7 @@ class Drivers:
                 )
             if found:
                 return found[0]
+
         raise NotSimulated(
             f"the project {project} is not in {' or '.join(map(str, self._folders))}, and neither "
             f"is {project}.py; pass its folder in `drivers`"

@@ -39,11 +39,13 @@ def find_program() -> str:
     """
     if program := os.environ.get("LABKEEPER_BIN"):
         return program
+
     try:
         from labkeeper_node import PROGRAM  # type: ignore[import-not-found, unused-ignore]
     except ImportError:
         if program := shutil.which("labkeeper"):
             return program
+
         remedy = "install 'labkeeper[node]', or set LABKEEPER_BIN to its path"
         if sys.platform != "linux":
             remedy = (
@@ -85,12 +87,14 @@ class Site(Cluster):
                 f"nodes={nodes}: a test site has 1 to 5 nodes, and needs 3 to survive the loss of "
                 "one"
             )
+
         program = find_program()
         directory = Path(directory).absolute()
         file = Path(file or DEMO).absolute()
         self._original = _read(program, file)
         if unknown := (settings or {}).keys() - self._original.get("devices", {}).keys():
             raise ValueError(f"settings: {file} has no device {min(unknown)}")
+
         self._drivers = Drivers(
             directory / "drivers", [*map(Path, drivers), file.parent], settings or {}
         )
@@ -246,6 +250,7 @@ class Site(Cluster):
                 f"writes() covers fewer than {_COMMANDS_MAX} commands of the whole site: use "
                 f"lab.history('{tag}@setpoint')"
             )
+
         return [
             from_value(command.value)
             for command in reversed(commands)
@@ -327,6 +332,7 @@ class Site(Cluster):
                 NotSimulatedWarning,
                 stacklevel=1,
             )
+
         for address, device in simulation.gates.items():
             port = int(address.rpartition(":")[2])
             gate = Process(self.program, self.dir / f"gate-{port}", self.env, port)
@@ -341,6 +347,7 @@ class Site(Cluster):
             ]
             self._gates.append(gate)
             gate.start()
+
         super()._start()
         self._wait_for_first_readings()
         until(self._interlocks_are_evaluated, "every interlock has been evaluated")

@@ -92,6 +92,7 @@ def _check_getter(bench: Bench, name: str) -> str:
 def _check_x(bench: Bench, name: str, x: str) -> str:
     if any(getattr(members(bench.cls).get(each), "element", None) is None for each in (name, x)):
         raise CheckFailed(f"{name} and its x, {x}, must both be array tags of the class")
+
     rows = bench.read(name)
     x_values = bench.read(x)
     if rows is None or x_values is None:
@@ -112,6 +113,7 @@ def _check_setter(bench: Bench, name: str) -> str:
     values = [current := bench.read(name)]
     if current is None:
         raise CheckFailed("it has no value that could be written back")
+
     if bench.twin and kind is not str:
         codes = [] if kind is bool else list(keys.get("labels", ()))
         others = (
@@ -120,6 +122,7 @@ def _check_setter(bench: Bench, name: str) -> str:
             or [not current if kind is bool else current + 1]
         )
         values[:0] = [other for other in map(kind, others) if other != current][:1]
+
     verify = keys.get("verify", {})
     for value in values:
         tolerance = max(
@@ -185,6 +188,7 @@ def _list_checks(
         yield f"read {name}", partial(_check_getter, bench, name)
         if x := members(bench.cls)[name].keys.get("x"):
             yield f"x of {name}", partial(_check_x, bench, name, x)
+
     for name in setters(bench.cls):
         yield (
             f"set {name}",
@@ -192,6 +196,7 @@ def _list_checks(
             if bench.twin or may_write
             else "pass --write to write its value back",
         )
+
     for name, member in members(bench.cls).items():
         if isinstance(member, Action):
             yield (
@@ -200,6 +205,7 @@ def _list_checks(
                 if bench.twin and not member.parameters.names
                 else "needs a twin and no argument",
             )
+
     yield "process killed", partial(_check_recovery, bench, bench.kill)
     yield (
         "instrument hung",

@@ -109,6 +109,7 @@ def names(folder: Path, class_name: str | None) -> tuple[str, str]:
         raise ConfigError(
             f"{name!r} cannot be the name of a driver's module; choose one like carbolite"
         )
+
     class_name = class_name or module.title().replace("_", "")
     if not re.fullmatch(r"[A-Z][A-Za-z0-9_]*", class_name) or class_name in (
         "Driver",
@@ -133,6 +134,7 @@ def write_project(folder: Path, dependencies: list[str], modules: dict[str, str]
     }
     if existing := [file for file in files if file.exists()]:
         raise ConfigError(f"{existing[0]} already exists; choose another directory")
+
     folder.mkdir(parents=True, exist_ok=True)
     for file, text in files.items():
         file.write_text(text, "utf-8")

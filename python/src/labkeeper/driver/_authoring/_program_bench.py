@@ -117,6 +117,7 @@ class _Trial:
     def run(self) -> ProgramReport:
         for name, value in {**self.scenario.kept, "running": True}.items():
             self.site.set_own_tag(name, to_parameter(value))
+
         try:
             while (ending := self._run_process()) is None:
                 self.advance(self.scenario.downtime)
@@ -125,6 +126,7 @@ class _Trial:
             raise TimeoutError(
                 f"the run is still at {self._step_at_limit!r} at its time_limit; {remedy}"
             ) from limit
+
         kept = {
             name: self._kept_value(name)
             for name in _kept_names(self.scenario.cls)
@@ -166,6 +168,7 @@ class _Trial:
             if isinstance(member, Kept | Tag)
         }
         program._attach(threading.current_thread())
+
         # The program has a worker, so `open` starts no thread. It is called for a subclass's own
         # preparations.
         program.open()
@@ -215,6 +218,7 @@ class _Trial:
             self._stop_at = math.inf
             self.site.set_own_tag("running", False)
             self.deliver_setpoint(f"{DEVICE}/running")
+
         simulation.time = end
         if end > self.scenario.time_limit:
             self._step_at_limit = self._step_at_limit or (
@@ -365,6 +369,7 @@ class _SimulatedLab(ProgramLab):
                 f"the bench does not simulate {method}; wait with self.until, or test the program "
                 "on a site"
             )
+
         request = _types(step.method)[0].FromString(step.request)
         before = after = ""
         if method == "AppendRun" and request.HasField("step") and _is_kill_point(request.step):
@@ -373,6 +378,7 @@ class _SimulatedLab(ProgramLab):
             before = f"before {name}" if is_start else f"at the end of {name}"
             after = f"at the start of {name}" if is_start else f"after {name}"
             self._sleep = name if is_start and request.step.kind == "sleep" else ""
+
         if (
             method == "AppendRunRows"
             and request.columns
@@ -381,6 +387,7 @@ class _SimulatedLab(ProgramLab):
         ):
             before = f"before storing the rows from {request.first_row}"
             after = f"after storing the rows from {request.first_row}"
+
         if method == "AppendRun":
             is_command = (
                 request.step.kind == "command" and request.step.repeats < _KILLED_COMMANDS_MAX
@@ -392,6 +399,7 @@ class _SimulatedLab(ProgramLab):
             before = f"before {self._command}"
             after = f"after {self._command}"
             self._command = ""
+
         self._check_alive(before)
         response = getattr(self._trial.site, method)(request)
         if method == "SetSetpoint" and request.tag.startswith(f"{DEVICE}/"):
@@ -412,11 +420,13 @@ def _difference(
                 f"{write.tag} = {write.value!r}" if write else "missing" for write in (want, got)
             )
             return f"write {number + 1} is {got_text} instead of {want_text}"
+
     if (expected.state, expected.kept) != (found.state, found.kept):
         return (
             f"it ends as {found.state} {found.message!r} with {found.kept} instead of "
             f"{expected.state} with {expected.kept}"
         )
+
     want_times, got_times = (
         [0, *(write.time for write in report.writes), report.duration]
         for report in (expected, found)
@@ -477,12 +487,14 @@ def run_program(
         raise ValueError(f"kill_at={kill_at!r}: expected 'each step' or None")
     if not hasattr(cls, "_run_if_requested"):
         raise TypeError(f"{cls!r} is not a subclass of Procedure or of Program")
+
     complete(cls)
     if unknown := [name for name in kept or {} if name not in _kept_names(cls)]:
         raise ValueError(
             f"kept: {cls.__name__} has no kept tag {unknown[0]}; it has: "
             f"{', '.join(_kept_names(cls))}"
         )
+
     stop_s = math.inf if stop_after is None else seconds(stop_after)
     scenario = _Scenario(
         cls, settings or {}, kept or {}, tags or {}, stop_s, seconds(downtime), seconds(time_limit)

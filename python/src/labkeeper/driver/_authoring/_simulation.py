@@ -286,10 +286,12 @@ class SimulatedSite:
             self.run = pb.ProgramRun(
                 id=request.run, code=request.code, started_unix_ns=self.now_ns()
             )
+
         run = self.run
         step = request.step
         now = self.now_ns()
         run.attempt = request.attempt
+
         if request.HasField("step") and not run.HasField("end"):
             is_new = step.number == len(run.steps)
             stored = run.steps.add(started_unix_ns=now) if is_new else run.steps[step.number]
@@ -305,6 +307,7 @@ class SimulatedSite:
                         else stored.deadline_unix_ns
                     )
                 stored.CopyFrom(step)
+
         if request.HasField("end") and not run.HasField("end"):
             run.end.CopyFrom(request.end)
         return pb.AppendRunResponse(time_unix_ns=now, full=run.full)

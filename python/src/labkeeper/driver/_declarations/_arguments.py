@@ -43,6 +43,7 @@ class Parameters:
                     "tuple, dict or union of these, or Any"
                 )
                 raise TypeError(f"{function.__qualname__}: annotate {name} as {allowed}")
+
             self._converters[name] = (
                 convert,
                 hints[name].__name__ if isinstance(hints[name], type) else str(hints[name]),
@@ -62,6 +63,7 @@ class Parameters:
                 f"there is no parameter {unknown[0]}; the parameters are: "
                 f"{', '.join(self.names) or 'none'}"
             )
+
         bound = self._signature.bind_partial()
         for name, (convert, description) in self._converters.items():
             if name in arguments:
@@ -75,6 +77,7 @@ class Parameters:
                     ) from None
             elif self._signature.parameters[name].default is inspect.Parameter.empty:
                 raise ValueError(f"the argument {name} is missing")
+
         bound.apply_defaults()
         return bound
 
@@ -141,6 +144,7 @@ def _converter(hint: Any) -> Converter | None:
     if isinstance(hint, type) and dataclasses.is_dataclass(hint):
         fields = Parameters(hint)
         return lambda value: hint(**fields.bind(_require(value, dict)).arguments)
+
     optional_parts = [_converter(part) for part in inner if part is not ...]
     parts = [part for part in optional_parts if part] or [lambda value: value]
     if None in optional_parts:

@@ -53,6 +53,7 @@ def to_parts(name: str, value: Any, element: str, unit: str = "") -> Iterator[di
     try:
         if hasattr(value, "m_as"):
             value = value.m_as(unit) if unit else value.magnitude
+
         element, shape, data = (
             _from_numpy(value, element)
             if hasattr(value, "dtype")
@@ -65,12 +66,14 @@ def to_parts(name: str, value: Any, element: str, unit: str = "") -> Iterator[di
             f"{name} is declared as an array of {element or 'numbers'}, but its value does not "
             f"fit: {error}"
         ) from None
+
     if len(data) > ARRAY_BYTES_MAX:
         remedy = "return fewer points, or a smaller element type"
         raise DeviceError(
             f"the array has {len(data)} bytes, which is more than the limit of "
             f"{ARRAY_BYTES_MAX >> 20} MiB; {remedy}"
         )
+
     yield {"element": element, "shape": shape, "data": data[:PART_BYTES]}
     for start in range(PART_BYTES, len(data), PART_BYTES):
         yield {"data": data[start : start + PART_BYTES]}
@@ -84,6 +87,7 @@ def _from_numpy(value: Any, element: str) -> tuple[str, list[int], bytes]:
         raise TypeError(
             f"its dtype is {value.dtype}; return real numbers, and complex ones as two columns"
         )
+
     element = element or _ELEMENTS[value.dtype.name]
     is_float = element.startswith("f")
     if mask is not None:
@@ -93,6 +97,7 @@ def _from_numpy(value: Any, element: str) -> tuple[str, list[int], bytes]:
 
     with numpy.errstate(invalid="ignore", over="ignore"):
         converted = value.astype(numpy.dtype(DTYPES[element]).newbyteorder("<"), copy=False)
+
     if converted is not value:
         # A float may be rounded, but must not overflow.
         if is_float:
@@ -119,6 +124,7 @@ def _from_lists(value: Any, element: str) -> tuple[str, list[int], bytes]:
         if any(len(row) != shape[-1] for row in items):
             raise ValueError("its rows have different lengths")
         items = [item for row in items for item in row]
+
     if not set(map(type, items)) <= {int, float}:
         for item in items:
             reject_times(item)

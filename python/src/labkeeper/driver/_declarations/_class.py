@@ -81,6 +81,7 @@ class Member:
             keys = {"labels": {int(code): code.name for code in self._enum}, **keys}
         if kind not in TYPES:
             raise TypeError(f"a tag is a bool, an int, a float, a str or an IntEnum, not {kind!r}")
+
         self.name = ""
         self.kind = kind
         self._definitions: list[Definition] = []
@@ -234,6 +235,7 @@ class Tag(Member, Generic[T]):
             raise TypeError(
                 f"{setter.__qualname__} would hide its getter; name it write_{setter.__name__}"
             )
+
         self._definitions.append(Definition(setter))
         if timeout is not None:
             setter = _long_setter(self, _reject_async(setter), timeout)
@@ -248,6 +250,7 @@ class Tag(Member, Generic[T]):
                 f"{setter.__qualname__} has steps, so it needs a time limit, such as "
                 '.write(timeout="10min")'
             )
+
         vars(_reject_async(setter))["writes"] = self
         # A tag with a name is already in a class, and this setter belongs to a subclass.
         if not self.name:
@@ -289,11 +292,13 @@ def _add_setter_tags(cls: type[Driver], name: str) -> None:
             f'{cls.__name__}.{name} has a long setter; add stop="ACTION" to its tag, with a short '
             "action that halts the move"
         )
+
     if "done" in keys:
         raise TypeError(
             f"{cls.__name__}.{name} has a long setter, which is done when it returns; remove done "
             "from its tag"
         )
+
     for getter, description in (
         (done, f"Whether no setter of {name} is running"),
         (progress, f"The progress of the setter of {name}"),
@@ -319,6 +324,7 @@ class Action(Member):
         if len(self.parameters.names) == 1:
             with contextlib.suppress(TypeError):
                 value_type = _annotated_type(method, self.parameters.names[0])
+
         summary, *details = paragraphs(method.__doc__) or [""]
         super().__init__(value_type or bool, keys, summary)
         self.help = shortened("\n\n".join(details))
@@ -335,6 +341,7 @@ class Action(Member):
                 f"{method.__qualname__} has steps, so it needs a time limit, such as "
                 '@action(timeout="2min")'
             )
+
         self._method = _reject_async(method)
         self._definitions.append(Definition(method))
 
@@ -689,6 +696,7 @@ class Driver:
                     f"{name} has {len(column)} values for {len(seconds)} times; pass one value per "
                     "time"
                 )
+
         if columns:
             self._push_timed_columns(seconds, columns)
 
@@ -703,6 +711,7 @@ def complete(cls: type[Driver]) -> None:
     _name_members(cls)
     for name, member in members(cls).items():
         check_keys(f"{cls.__name__}.{name}", member.keys, is_action=isinstance(member, Action))
+
     for name, value in vars(cls).items():
         inherited = [vars(base)[name] for base in cls.__mro__[1:] if name in vars(base)]
         is_hiding = bool(inherited) and not (
@@ -713,6 +722,7 @@ def complete(cls: type[Driver]) -> None:
                 f"{cls.__name__}.{name} would hide an inherited attribute; give the tag another "
                 "name"
             )
+
     for name in ("open_timeout", "device_timeout"):
         timeout = getattr(cls, name)
         if not isinstance(timeout, str | None) or not 0 < seconds(timeout or 1) <= TIMEOUT_S_MAX:

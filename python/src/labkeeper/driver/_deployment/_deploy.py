@@ -121,6 +121,7 @@ class Cli(Site):
             raise ConfigError(
                 f"{self._words[0]}: {error.strerror}; run this as `labkeeper driver deploy`"
             ) from None
+
         if result.returncode:
             reason = f":\n{result.stdout}{result.stderr}".rstrip() if capture else "; see above"
             raise DeployFailed(f"`labkeeper {arguments[0]} {arguments[1]}` has failed{reason}")
@@ -191,6 +192,7 @@ def destinations(
     for name in (*ssh, *skip):
         if name not in nodes:
             raise ConfigError(f"the site has no node {name}; {suggestion(name, nodes)}")
+
     found: dict[str, str | None] = {}
     for name, node in nodes.items():
         if name in skip:
@@ -205,8 +207,10 @@ def destinations(
                 f"{name} is unreachable, so it cannot confirm the driver; start it, or pass --skip "
                 f"{name}"
             )
+
         host = node["grpc"].rpartition(":")[0].strip("[]")
         found[name] = ssh.get(name) or (None if _remote.is_this_host(host) else host)
+
     if not found:
         raise ConfigError(
             "there is no node to install on; check --skip and `labkeeper cluster status`"
@@ -218,6 +222,7 @@ def has_run_in_progress(site: Site, device: str, keys: dict[str, Any]) -> bool:
     """Returns whether the device with these keys of site.toml is a program that runs."""
     if "progress" not in keys.get("tags", {}):
         return False
+
     program = f"{keys['segment']}/{device}"
     # The next run of a queue begins before its checkpoint is stored. A process that is down begins
     # nothing.
@@ -245,6 +250,7 @@ def check_no_run_fails(site: Site, device: str, cls: type, digest: str) -> None:
     """
     if getattr(cls, "resume_after_code_change", True):  # Only programs have this attribute.
         return
+
     active = tomllib.loads(site.show()).get("devices", {}).get(device, {})
     is_same_code = (active.get("digest"), active.get("class", cls.__name__)) == (
         digest,
@@ -302,6 +308,7 @@ def install_everywhere(
             printer(names)(
                 f"installing {code.title} " + (f"through ssh {host}" if host else "on this host")
             )
+
         running = {
             names: pool.submit(_remote.run, words, archive, printer(names))
             for names, words in commands.items()
@@ -310,6 +317,7 @@ def install_everywhere(
             printer(", ".join(names for names, future in running.items() if not future.done()))(
                 "still installing"
             )
+
     if failures := [
         f"{names}: {reason}" for names, future in running.items() if (reason := future.result())
     ]:

@@ -51,6 +51,7 @@ def install(code: Code, into: Path, wheels: Path | None, *, again: bool) -> Path
     destination = into.absolute() / code.digest()
     if (destination / "bin/python").exists() and not again:
         return destination
+
     os.umask(0o022)  # Other users run the driver.
     try:
         into.mkdir(parents=True, exist_ok=True)
@@ -60,19 +61,23 @@ def install(code: Code, into: Path, wheels: Path | None, *, again: bool) -> Path
             f"{into}: {error.strerror}; run this as root, or pass the node's [drivers] dir with "
             "--into"
         ) from None
+
     with scratch:
         staging = Path(scratch.name, "new")
         venv.create(staging, symlinks=True)
         code.copy_to(staging / "code")
         if Code(staging / "code").digest() != destination.name:
             raise ConfigError(f"{code.folder} changed during the installation; run this again")
+
         copied = _copies.listing(staging / "code")
         _link_packages(staging, destination.parent, wheels, again=again)
         _add_runtime(staging)
+
         # The user who runs the driver cannot write here, and would otherwise compile it at every
         # start.
         for part in ("code", "runtime"):
             compileall.compile_dir(staging / part, quiet=2)
+
         echo(f"importing {code.module}", file=sys.stderr)
         load = (
             "import sys, labkeeper.driver._runtime; sys.path.insert(0, sys.argv[1]); import "
@@ -135,6 +140,7 @@ def _link_packages(staging: Path, into: Path, wheels: Path | None, *, again: boo
     """Puts the shared environment of the lock file on the path, and creates it if necessary."""
     if not (lines := _lock.requirements(_lock.read(staging / "code"))):
         return
+
     key = hashlib.sha256(
         repr((sysconfig.get_config_var("SOABI"), sorted(lines))).encode()
     ).hexdigest()[:16]
@@ -145,6 +151,7 @@ def _link_packages(staging: Path, into: Path, wheels: Path | None, *, again: boo
         _add_packages(fresh := staging.with_name("packages"), lines, staging / "code", wheels)
         if again or not shared.exists():  # Another installation may have finished meanwhile.
             _replace(shared, fresh)
+
     # The link is relative, so that the whole directory can be moved. A second link makes it work in
     # the scratch directory.
     staging.with_name(shared.name).symlink_to(shared)
@@ -206,6 +213,7 @@ def add_packages_to(target: Path, code: Path, wheels: Path | None) -> None:
             "--disable-pip-version-check",
             "--no-input",
         ]
+
     _install_locked(
         [*command, "--target", target],
         _lock.requirements(_lock.read(code)),
@@ -222,6 +230,7 @@ def _install_locked(
     echo(f"installing the packages in {LOCK}", file=sys.stderr)
     if wheels:
         command += ["--no-index", "--find-links", wheels]
+
     lock = code / LOCK
     if from_git:
         # pip cannot check hashes and install from git in one run. The lock is complete, so neither
@@ -234,6 +243,7 @@ def _install_locked(
             "--generate-hashes` writes them"
         )
         _run([*command, "--require-hashes", "-r", lock], remedy)
+
     if from_git:
         if not _lock.find_uv():  # pip 23 rejects a URL without a host.
             from_git = [line.replace("git+file:///", "git+file://localhost/") for line in from_git]
@@ -255,6 +265,7 @@ def runtime_files() -> dict[Path, Path]:
         files |= {
             Path(file): Path(file.locate()) for file in importlib.metadata.files(dependency) or ()
         }
+
     return {
         name: file
         for name, file in files.items()

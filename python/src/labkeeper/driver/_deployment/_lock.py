@@ -123,11 +123,13 @@ def _write_lock(
         raise ConfigError(
             f"uv is needed to write {LOCK}; run `{Path(sys.executable).name} -m pip install uv`"
         )
+
     echo(f"locking {', '.join(wanted) or 'no dependencies'}", flush=True)
     with tempfile.TemporaryDirectory() as scratch:
         source = Path(scratch, "requirements.in")
         target = Path(scratch, LOCK)
         source.write_text("\n".join(wanted), "utf-8")
+
         # uv keeps the versions that it finds here.
         target.write_text("" if upgrade else old, "utf-8")
         command: list[str | Path] = [

@@ -98,6 +98,7 @@ def _refusal(package: str, origin: dict[str, Any]) -> ConfigError:
             "put its source, or a link to it, beside the driver and take it off the dependencies; "
             "or build it with `pip wheel`, install that wheel here, and pass its folder as --wheels"
         )
+
     return ConfigError(
         f"nothing was deployed: {package} is installed here from {origin['url']}, and the site "
         f"would get other code; {remedy}"

@@ -131,6 +131,7 @@ def installed_tags(
     """
     if not re.fullmatch("[0-9a-f]{32}", digest):
         return None
+
     for destination in sorted(destinations, key=bool):
         words = _python_command(
             destination,
@@ -171,6 +172,7 @@ def _python_command(
         return words
     if not _DESTINATION.fullmatch(destination):
         raise ConfigError(f"{destination!r} is not an SSH destination; pass --ssh NODE=USER@HOST")
+
     config = ["-F", str(options.ssh_config)] if options.ssh_config else []
     return ["ssh", *config, *_SSH_OPTIONS, "--", destination, shlex.join(words)]
 

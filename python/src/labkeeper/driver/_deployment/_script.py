@@ -85,6 +85,7 @@ class Script(Code):
             )
         if self.module in {*sys.stdlib_module_names, "labkeeper"}:
             raise ConfigError(f"{file} would hide the module {self.module}; rename it")
+
         comment = _METADATA.search(file.read_text("utf-8-sig", "replace"))
         try:
             metadata = tomllib.loads(re.sub(r"(?m)^# ?", "", comment[1]) if comment else "")
@@ -105,6 +106,7 @@ class Script(Code):
         others = set[str]()
         seen = set[str]()
         pending = {self.module}
+
         while pending:
             seen.add(name := pending.pop())
             package = self.folder / name
@@ -116,6 +118,7 @@ class Script(Code):
             )
             if not found:
                 others.add(name)
+
             files |= found
             for file in found:
                 if file.endswith(".py"):
@@ -146,6 +149,7 @@ class Script(Code):
             ]
         ):
             return ""
+
         comment = (
             "# /// script\n"
             f"# tool.labkeeper.data = {json.dumps([*self._data, *names], ensure_ascii=False)}\n"

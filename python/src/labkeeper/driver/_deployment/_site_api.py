@@ -129,10 +129,12 @@ class SiteApi(Site):
                 f"the site configuration has version {plan.base_version}, not {base_version}; "
                 "repeat this command"
             )
+
         for problem in plan.problems:
             echo(_describe(problem), file=sys.stderr)
         if not plan.changes:
             return echo(f"no changes: the file matches version {plan.base_version}")
+
         echo(
             *plan.changes,
             *(f"interrupts {entry.device}: {entry.description}" for entry in plan.interruptions),
@@ -145,6 +147,7 @@ class SiteApi(Site):
                     f"{edit.change}",
                     file=sys.stderr,
                 )
+
         if plan.undone_edits and not overwrite:
             edits = [
                 f"  {edit.change} (version {edit.version} by {edit.actor})"
@@ -161,6 +164,7 @@ class SiteApi(Site):
                     ]
                 )
             )
+
         if (
             not yes
             and sys.stdin.isatty()
@@ -173,6 +177,7 @@ class SiteApi(Site):
             raise DeployFailed(
                 "the change would now stop a run that the plan did not show; repeat this command"
             )
+
         fields = {
             "text": text,
             "base_version": plan.base_version,
@@ -180,6 +185,7 @@ class SiteApi(Site):
             "reason": reason,
         }
         applied = self._apply_after_cleanup(fields)
+
         # A retry at another node conflicts with its own first attempt, if that was applied.
         if applied.HasField("error") and self._plan(text).changes:
             raise DeployFailed(

@@ -48,12 +48,14 @@ class Actions:
             self.stop()
         except DeviceError as error:  # The new action may be a stop, which must still run.
             print(f"the cleanup of the previous action has failed: {error}")
+
         self._has_started_one = True
         self._progress = ""
         with self._calling(action, is_first_step=True):
             result = getattr(self._driver, action.name)(*bound.args, **bound.kwargs)
         if not inspect.isgenerator(result):
             return _reply_with_result(action, result)
+
         self._running = action, result
         return self.resume()
 
@@ -73,6 +75,7 @@ class Actions:
                 progress = next(steps)
             except StopIteration as end:
                 return _reply_with_result(action, end.value)
+
         self._running = action, steps
         self._progress = (
             self._progress if progress is None else printable(str(progress)[:PROGRESS_CHARS_MAX])
@@ -115,10 +118,12 @@ class Actions:
             )
         else:
             named = json.loads(arguments or "{}")
+
         try:
             bound = action.parameters.bind(named)
         except ValueError as error:
             raise DeviceError(f"{action.name}: {error}") from None
+
         if (
             arguments
             and action.kind is not bool

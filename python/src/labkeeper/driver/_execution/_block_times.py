@@ -24,6 +24,7 @@ def to_monotonic(times: Iterable[float]) -> list[float]:
                 f"a time of the block is {value - now:+.3f} s from now; pass times of the last "
                 f"{AGE_S_MAX} s, as time.time() gives them"
             )
+
     # A thread switch between the two calls makes their difference too small.
     offset = max(time.time() - time.monotonic() for _ in range(2))
     return [value - offset for value in seconds]

@@ -145,5 +145,6 @@ def steps_of(
     except GeneratorExit:
         thread.may_continue.put(False)
         end = thread.step_ends.get()
+
     if isinstance(end, BaseException):
         raise end

@@ -119,6 +119,7 @@ class Events:
                 f"{type(self._driver).__name__} does not subscribe to {tag}; it subscribes to: "
                 f"{subscribed}"
             )
+
         quality = "bad:no_value" if value is None else "good"
         reading = Reading(
             tag, value, "", quality, datetime.now(UTC), "", None, "", "", "read", None, "", {}, None

@@ -76,6 +76,7 @@ class Getters:
         except Exception as error:
             if self._concerns_connection(error):
                 raise
+
             now = time.monotonic()
             if (
                 may_reopen
@@ -89,6 +90,7 @@ class Getters:
                         "ascii", "backslashreplace"
                     ).decode()
                 )
+
             self._record(name, is_troubled=True)
             raise DeviceError(f"{name} raised {type(error).__name__}: {error}") from error
         self._record(name, is_troubled=link._timeouts != timeouts)

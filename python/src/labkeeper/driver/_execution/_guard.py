@@ -170,6 +170,7 @@ class Guard:
     def _obtain(self, write: dict[str, Any] | None) -> None:
         if not self._ask:
             return
+
         for _ in range(ASKS_MAX):
             monotonic_ns = time.monotonic_ns()
             wall_ns = time.time_ns()
@@ -183,6 +184,7 @@ class Guard:
                 < permission.valid_ns
             ):
                 return
+
         self._thread.refused = write
         reason = permission.refusal or "the node's permission arrived too late"
         raise self._refusal(
@@ -232,6 +234,7 @@ class Guard:
                 self._thread.call and self._thread.call.tag == member.name
             ):
                 return method(driver, *arguments, **keywords)
+
             write = {
                 "tag": member.name,
                 "value": _written_value(member, [*arguments, *keywords.values()]),
@@ -245,6 +248,7 @@ class Guard:
                     raise
                 print(f"skipped: {refusal}")
                 return None
+
             with self._setting("call", call):
                 result = method(driver, *arguments, **keywords)
             return self._guard_steps(call, result) if inspect.isgenerator(result) else result

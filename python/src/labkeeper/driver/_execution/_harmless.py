@@ -71,8 +71,10 @@ def is_harmless(driver: Driver, method: object) -> bool:
     """Returns whether a method, and each function that it names, uses only plain data, getters,
     setters and actions.
     """
+    # With either method, any use of an attribute can execute unknown code.
     if hasattr(type(driver), "__getattr__") or type(driver).__setattr__ is not object.__setattr__:
         return False
+
     waiting = [method]
     seen: dict[int, object] = {
         id(known): known for known in (driver, Driver.push, Driver.push_block)
@@ -99,6 +101,7 @@ def _parts(driver: Driver, value: Any) -> list[Any] | None:
         return list(value)
     if inspect.ismethod(value):
         return [value.__func__, value.__self__]
+
     module = (
         value.__name__
         if kind is ModuleType
@@ -129,6 +132,7 @@ def _named(driver: Driver, function: FunctionType) -> list[Any] | None:
                 continue
             if instruction.opname == "IMPORT_NAME" or (name := instruction.argval) in _INDIRECT:
                 return None
+
             # Any attribute may be one of the driver, because `self` can have other names.
             is_global = instruction.opname == "LOAD_GLOBAL"
             named.append(

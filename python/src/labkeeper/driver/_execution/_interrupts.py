@@ -44,6 +44,7 @@ class Interrupts:
         if threading.get_ident() != self._thread:
             yield
             return
+
         previous = self._is_allowed
         try:
             self._is_allowed = is_allowed

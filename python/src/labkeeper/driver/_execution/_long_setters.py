@@ -127,11 +127,13 @@ class LongSetters:
                 f"the setter of {tag} takes long, so it can be called only in the driver's "
                 "methods, not in other threads"
             )
+
         if run := self._running.get(tag):
             if run.is_in_step:  # It calls the setter of its base class.
                 return setter(driver, value)
             if run.value == value:
                 return self._step(tag) if run.due_at <= time.monotonic() else None
+
         self.end(tag, "a new value has replaced it")
         if inspect.isgeneratorfunction(setter):
             steps = setter(driver, value)
@@ -142,6 +144,7 @@ class LongSetters:
                 f"the setter of {tag} must yield while it waits, because the driver does not use "
                 "self.link"
             )
+
         self._interrupted.discard(tag)
         self._running[tag] = _Run(value, steps, time.monotonic() + seconds(self._timeouts[tag]))
         self._progress[tag] = f"setting {value}"
@@ -154,12 +157,14 @@ class LongSetters:
         """
         if not self.is_due():
             return
+
         tag = min(
             self._running,
             key=lambda tag: min(self._running[tag].due_at, self._running[tag].ends_at),
         )
         if time.monotonic() >= self._running[tag].ends_at:
             return self.end(tag, f"it has exceeded its timeout of {self._timeouts[tag]}")
+
         try:
             with link_failure_as_cause(driver.link):
                 self._step(tag)
@@ -179,6 +184,7 @@ class LongSetters:
         """
         if (run := self._running.get(tag)) is None or run.is_in_step:
             return
+
         del self._running[tag]
         self._progress[tag] = self._unfinished[tag] = f"the setter has ended early: {reason}"
         try:
@@ -210,6 +216,7 @@ class LongSetters:
         except BaseException as error:
             if isinstance(error, OSError) or is_visa_error(error):
                 self._interrupted.add(tag)
+
             self.end(
                 tag,
                 str(error)

@@ -61,6 +61,7 @@ class Pushes:
             else:
                 for name, values in columns.items():
                     self.add(name, values[start])
+
         if rows < len(times):
             for name, values in columns.items():
                 self.add(name, values[-1], len(times) - rows - 1)

@@ -60,6 +60,7 @@ class Transactions:
             self._begin(request)
         else:
             self._ends_at = max(self._ends_at, time.monotonic() + self._device_timeout_s)
+
         self._step_thread = threading.current_thread()
         try:
             reply = step(request)
@@ -71,6 +72,7 @@ class Transactions:
             return {"interrupted": f"deadlock: {cycle}", "deadlock": cycle}
         finally:
             self._step_thread = None
+
         if "returned" not in reply or request.step == request.STOP or self._assigned is None:
             return reply
 
@@ -151,6 +153,7 @@ class Transactions:
             {"write": {"tag": name, "value": to_value(value)}, "is_assignment": True}
         ).refusal:
             raise DeviceError(f"{name} cannot be set to {value!r:.60}: {refusal}")
+
         assigned[name] = value
         return True
 

@@ -86,6 +86,7 @@ def register(name: str, command: list[str], files: Path) -> str:
             ["icacls", str(files), "/grant", f"{user}:(OI)(CI)F"],
             "run this as the user who has created that folder",
         )
+
         with tempfile.TemporaryDirectory() as scratch:
             (file := Path(scratch, "task.xml")).write_text(
                 task_xml(user, command, Path.cwd()), "utf-16"
@@ -95,11 +96,13 @@ def register(name: str, command: list[str], files: Path) -> str:
                 "run this in a terminal that was opened as administrator",
             )
         return f"schtasks /End /TN {name}\n  schtasks /Delete /TN {name}"
+
     if sys.platform != "linux":
         raise ConfigError(
             "--at-boot supports Windows and Linux; on a Mac, start the same command without it "
             "from launchd"
         )
+
     units = Path(os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config", "systemd/user")
     units.mkdir(parents=True, exist_ok=True)
     (units / f"{name}.service").write_text(unit_text(command, Path.cwd()), "utf-8")
@@ -132,6 +135,7 @@ def _run(command: list[str], remedy: str) -> None:
             raise ConfigError(
                 f"{command[0]} did not finish within {_COMMAND_S} s; {remedy}"
             ) from None
+
         if result.returncode:
             output.seek(0)
             message = output.read().decode("oem" if sys.platform == "win32" else "utf-8", "replace")

@@ -100,6 +100,7 @@ class Host(Server):
         peer = connection.getpeername()[0]
         if not (first := connection.recv(1, socket.MSG_PEEK)):
             return
+
         pairing = self._files.read_pairing()
         if first != _TLS_HANDSHAKE:
             with connection.makefile("rb") as reader, connection.makefile("wb") as writer:
@@ -114,16 +115,19 @@ class Host(Server):
                         f"{RESET_REMEDY}",
                     )
             return
+
         if not pairing:
             return self._log_refusal(
                 f"{peer}: its site expects a paired host, but this host is not paired"
             )
+
         try:
             stream = TlsStream(connection, server_context(self._files, pairing))
         except (OSError, ConfigError) as error:
             return self._log_refusal(
                 f"{peer}: TLS with the keys of this host's pairing has failed: {error}"
             )
+
         reader = io.BufferedReader(stream)
         writer = cast("Any", stream)
         line = reader.readline(_LINE_BYTES_MAX)
@@ -155,6 +159,7 @@ class Host(Server):
             serves_old_node = self._owner is not None and not self._owner.claim.site
             if response := refusal(stored, claim, serves_old_node=serves_old_node):
                 return response
+
             newest = claim._replace(
                 site=claim.site or stored.site, level=max(claim.level, stored.level)
             )
@@ -176,6 +181,7 @@ class Host(Server):
     ) -> None:
         if not (request := parse_request(line)):
             return
+
         claim, node = request
         who = f"{node} at {connection.getpeername()[0]}, epoch {claim.epoch}"
         owner = _Owner(connection, claim, pairing)
@@ -187,6 +193,7 @@ class Host(Server):
                 if self._owner.process:
                     self._owner.process.stop()
             self._owner = owner
+
         log.info("serving %s%s", who, ", over TLS" if pairing else "")
         try:
             writer.write(b"OK\n")
@@ -210,6 +217,7 @@ class Host(Server):
 
         forwarder = threading.Thread(target=forward_to_node, daemon=True)
         checked_at = time.monotonic()
+
         try:
             while True:
                 request = node.receive(pb.ToDriver)
@@ -217,6 +225,7 @@ class Host(Server):
                     checked_at = time.monotonic()
                     if self._files.read_pairing() != owner.pairing:
                         raise ConnectionError("the host's pairing has changed")
+
                 if request.HasField("hello"):
                     try:
                         code, packages = self._code_for(
@@ -226,6 +235,7 @@ class Host(Server):
                         self._log_refusal(f"the site's code {request.hello.digest!r:.40}: {error}")
                         node.send(pb.FromDriver(failure=failure(error)))
                         continue
+
                     request = self._local_hello(request.hello)
                     if not owner.process:
                         self._start_process(owner, code, packages)
@@ -255,6 +265,7 @@ class Host(Server):
                 "the host does not have the code that site.toml names; run `labkeeper driver "
                 "deploy`"
             )
+
         code, class_name = self._local
         if (hello.class_name, hello.digest) != (class_name, digest := code.digest()):
             remedy = (

@@ -82,6 +82,7 @@ def serve(
         return
     if not _one_at_a_time.acquire(blocking=False):
         return respond("DOWN", "another deployment is in progress; repeat this when it has ended")
+
     try:
         folder = find(drivers, digest)
         if archive and (request["again"] or not folder):
@@ -109,6 +110,7 @@ def _install_archive(
                 "the code has another digest on this computer; check for file names that differ "
                 "only in case"
             )
+
         show(f"installing {code.title} ({digest})")
         if _lock.requirements(_lock.read(code.folder)):
             _run_step(["packages", str(folder)], None, PACKAGES_MAX_S, show)
@@ -170,6 +172,7 @@ def _run_step(
                 show(last := line)
     finally:
         step.kill()
+
     if not succeeded.is_set():
         raise ConfigError(last)
 

@@ -32,6 +32,7 @@ def parse_code(text: str) -> tuple[bytes, bytes]:
         raise ConfigError(
             f"the code does not begin with {CODE_PREFIX}; create one with `labkeeper driver invite`"
         )
+
     raw = (
         bytes.fromhex(digits)
         if re.fullmatch("[0-9a-f]{72}", digits := code.removeprefix(CODE_PREFIX))
@@ -57,6 +58,7 @@ def join(files: HostFiles, code: str, endpoints: list[str]) -> str:
             f"{node.endpoint} did not issue this code, so it was not sent; check the address, or "
             "create a new code after `cluster rekey`"
         )
+
     pairing = node.call("DriverHostService/PairHost", {"secret": secret})
     # OpenSSL skips the first line, so one atomic write stores both certificates.
     replace_file(
@@ -71,6 +73,7 @@ def server_context(files: HostFiles, pairing: str) -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.verify_mode = ssl.CERT_REQUIRED
     context.num_tickets = 0
+
     try:
         context.load_verify_locations(
             cadata=bytes.fromhex(pairing.partition("\n")[0].removeprefix("accepts "))

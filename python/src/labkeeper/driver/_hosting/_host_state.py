@@ -50,6 +50,7 @@ def refusal(stored: Claim, claim: Claim, *, serves_old_node: bool) -> str | None
         return f"DOWN it belongs to a site whose nodes have version 0.4 or later; {RESET_REMEDY}"
     if not stored.site and claim.level >= LEVEL_WITH_ID and serves_old_node:
         return "DOWN it is serving another site, whose nodes are older than version 0.4"
+
     # A site gives a higher epoch to the segment that receives a device.
     has_moved = claim.site and claim.site == stored.site and claim.epoch > stored.epoch
     if stored.segment not in ("", claim.segment) and not has_moved:

@@ -48,6 +48,7 @@ def invite(site: SiteApi, address: str, lifetime_s: float) -> str:
                 "cluster secure` and a user first."
             )
         raise
+
     command = f"python -m labkeeper driver join {invitation.code} --to {invitation.to} --state FILE"
     return (
         f"run this on the computer at {address} within {lifetime_s / 60:g} min, with the --state "
@@ -67,6 +68,7 @@ def unpair(site: SiteApi, address: str, *, force: bool) -> None:
         raise ConfigError(
             f"no driver host at {address} is paired; write the address as in the device's link"
         )
+
     devices = {} if force else tomllib.loads(site.show()).get("devices", {})
     for name, keys in devices.items():
         if keys.get("link", "").lower() == f"host://{address}".lower():
@@ -75,6 +77,7 @@ def unpair(site: SiteApi, address: str, *, force: bool) -> None:
                 "their values, and no interlock can make them safe. Switch them off, and then "
                 "remove the device or pass --force"
             )
+
     site.call(
         "AccessService/RemoveSecret",
         name=secret,
@@ -98,6 +101,7 @@ class PairedHost:
                 if isinstance(error, Rejected) and error.code != _HOST_IS_UNREACHABLE:
                     raise
                 failures.append(f"{self._endpoint}: {getattr(error, 'message', error)}")
+
         raise DeployFailed(
             "\n  ".join(
                 [
@@ -124,6 +128,7 @@ class PairedHost:
             "again": again,
         }
         echo(f"{self._address}: sending {code.title} through {self._endpoint}", flush=True)
+
         try:
             self._request(
                 fields,

@@ -65,6 +65,7 @@ class Address:
 def parse(text: str) -> Address:
     if text in ("own", "none"):
         return Address(text)
+
     location, _, query = text.partition("?")
     kind, separator, target = location.partition("://")
     if not separator or kind not in _ADDRESSES:
@@ -73,6 +74,7 @@ def parse(text: str) -> Address:
             "",
         )
         target = location
+
     if kind in ("tcp", "host") and not re.fullmatch(_HOST_PORT, target, re.ASCII):
         raise ConfigError(
             f"{target!r} is not HOST:PORT; write the link like {kind}://10.1.0.7:5025"
@@ -94,6 +96,7 @@ def parse_options(kind: str, query: str) -> dict[str, str]:
                 f"{option!r} is not an option of a {kind} link, or is repeated; its options are: "
                 f"{', '.join(known) or 'none'}"
             )
+
         _, pattern, description = _OPTIONS[name]
         if not re.fullmatch(pattern, value, re.ASCII):
             raise ConfigError(f"the link's option {name} cannot be {value!r}; give {description}")
@@ -113,6 +116,7 @@ def requirements(link: str) -> list[str]:
         return ["pyserial"] if address.kind == "serial" else []
     if address.options.get("backend") == "@ivi":
         return ["pyvisa"]
+
     for_interface = [
         package
         for start, package in (("ASRL", "pyserial"), ("USB", "pyusb"))

@@ -72,6 +72,7 @@ def refused_values(link: Link, *, is_action: bool = False) -> Iterator[None]:
     except ValueError as error:
         if link._sends != sends:
             raise
+
         # QCoDeS appends its context to the exception's arguments.
         text = (
             "; ".join(error.args)

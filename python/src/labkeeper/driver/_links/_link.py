@@ -134,6 +134,7 @@ class Link:
                     "a binary format"
                 )
             header += self.receive(1)
+
         digit_count = self.receive(1)
         length = self.receive(int(digit_count)) if digit_count.isdigit() else b""
         if not length.isdigit() or int(length) > ARRAY_BYTES_MAX:
@@ -142,6 +143,7 @@ class Link:
                 f"{problem}, which is not a definite-length block of at most "
                 f"{ARRAY_BYTES_MAX >> 20} MiB"
             )
+
         try:
             data = self.receive(int(length))
         except TimeoutError:
@@ -149,6 +151,7 @@ class Link:
                 f"only {len(self._input_buffer)} of {int(length)} bytes arrived; increase the "
                 "device's timeout"
             ) from None
+
         try:
             rest = self.line() if terminated else ""
         except TimeoutError:
@@ -370,6 +373,7 @@ class Link:
     def _fill_buffer(self, timeout_ms: int | None = None) -> None:
         if self._gpib and (request := self._gpib.read()):
             self._send(request, afresh=False)
+
         try:
             self._input_buffer += (
                 self._receive() if timeout_ms is None else self._receive_within(timeout_ms)

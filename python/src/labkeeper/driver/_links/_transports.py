@@ -48,6 +48,7 @@ def open_socket(address: str, timeout: float, *, gate: bool = False) -> socket.s
             stream.sendall(GATE_CLAIM)
             with stream.makefile("rb", buffering=0) as reader:
                 response = reader.readline(512)
+
             if response != b"OK\n":
                 raise ConnectionError(
                     f"the gate at {address} has refused the connection: "
@@ -203,6 +204,7 @@ class Transport(Link):
             raise OSError(_serial_lock.IN_USE) from None
         except termios.error:
             raise OSError("it is not a serial port") from None
+
         # Closing the port would otherwise drop DTR, which restarts some instruments.
         attributes[2] &= ~termios.HUPCL
         termios.tcsetattr(descriptor, termios.TCSANOW, attributes)
@@ -260,6 +262,7 @@ class SerialTransport(Transport):
             port = self._serial.serial_for_url(
                 self._address.target, *line, timeout=timeout, write_timeout=write_timeout, **flows
             )
+
         self._cleanup.callback(port.close)
         return port
 
@@ -277,6 +280,7 @@ class SerialTransport(Transport):
             # This raises at the end of a connection, where a reset would never return.
             self._connection.read(1)
             self._connection.reset_input_buffer()
+
         try:
             self._connection.write(data)
         except OSError:
@@ -318,6 +322,7 @@ class VisaTransport(Transport):
             raise ConfigError(
                 f"{target} is not a VISA address of an instrument; write it like GPIB0::24::INSTR"
             )
+
         self._is_serial = isinstance(resource, pyvisa.resources.SerialInstrument)
         self._holds_responses = not self._is_serial and resource.resource_class != "SOCKET"
         if self._is_serial:
@@ -338,6 +343,7 @@ class VisaTransport(Transport):
             resource.set_visa_attribute(
                 constants.ResourceAttribute.suppress_end_enabled, constants.VI_FALSE
             )
+
         self._more_to_read = constants.StatusCode.success_max_count_read
         return resource
 
@@ -375,6 +381,7 @@ class VisaTransport(Transport):
                 if (count := self._connection.bytes_in_buffer)
                 else b""
             )
+
         try:
             return self._read_up_to(CHUNK_BYTES, AVAILABLE_MS)
         except Exception as error:

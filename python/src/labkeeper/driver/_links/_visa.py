@@ -75,6 +75,7 @@ class LinkLibrary(VisaLibraryBase):
             except TimeoutError as error:
                 self._read_timed_out = True
                 raise VisaIOError(StatusCode.error_timeout) from error
+
         self._read_timed_out = False
         status = (
             StatusCode.success_max_count_read

@@ -83,10 +83,12 @@ def wrap(
         raise ConfigError(
             f"{module!r} would hide the package of that name; choose another directory"
         )
+
     if stand_in.is_adapter:
         opening = _source.opening_with_adapter(arguments)
     else:
         opening = _source.opening(library, arguments, stand_in.socket_options)
+
     timeout_s = _device_timeout_s(quantities, response_s)
     timeouts = {"open_timeout": open_timeout, "device_timeout": f"{timeout_s}s"}
     code = _source.driver(
@@ -114,6 +116,7 @@ def wrap(
         )
     if any(quantity.is_writable and quantity.kind is float for quantity in quantities):
         notes.append("set the tolerance of each writable number to the instrument's resolution")
+
     settable = ", ".join(quantity.name for quantity in quantities if quantity.is_writable)
     return [
         *notes,
@@ -159,6 +162,7 @@ def _find_class(source: str) -> tuple[Library, str, type]:
             f"{source!r} is not LIBRARY:MODULE.CLASS; write it like "
             "pymeasure:keithley.Keithley2400 or qcodes:Keithley.Keithley2400"
         )
+
     try:
         library: Library = importlib.import_module(f"{__name__}._{prefix}")
         makers = [
@@ -169,6 +173,7 @@ def _find_class(source: str) -> tuple[Library, str, type]:
         raise ConfigError(
             f"{error}; run `{Path(sys.executable).name} -m pip install {prefix}`"
         ) from None
+
     maker = path.partition(".")[0]
     path = f"{PACKAGES[prefix]}.{path}" if maker in makers else path
     try:
@@ -182,6 +187,7 @@ def _find_class(source: str) -> tuple[Library, str, type]:
             f"{path} cannot be imported: {error}; check the name, and install the packages that it "
             "needs"
         ) from None
+
     classes = {
         key: value
         for key, value in vars(module).items()
@@ -278,6 +284,7 @@ def _select(
             raise ConfigError(
                 f"{type(instrument).__name__} has no {name}; {suggestion(name, found)}"
             )
+
         stand_in.take_messages()
         stand_in.restart_clock()
         try:
@@ -290,6 +297,7 @@ def _select(
                 ) from None
             notes.append(f"left out {name}: {reason}")
             continue
+
         quantity.is_writable = quantity.has_setter and name in writable and name not in read_only
         quantities.append(quantity)
         unanswered = stand_in.commands()
@@ -313,11 +321,13 @@ def _select(
                 quantities.append(
                     dataclasses.replace(quantity, name=f"{name}_measured", is_writable=False)
                 )
+
     if not quantities:
         raise ConfigError(
             f"{type(instrument).__name__} has no readable number, flag or text; write a driver "
             "with `labkeeper driver new`"
         )
+
     if not named:
         notes.append(
             "a query that the instrument does not know delays the other tags; delete the unneeded "

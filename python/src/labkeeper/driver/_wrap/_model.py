@@ -103,6 +103,7 @@ class Quantity:
         choices = tuple(values)
         if not choices:
             return
+
         if all(type(choice) is bool for choice in choices):
             self.kind = bool
         elif all(map(is_number, choices)):

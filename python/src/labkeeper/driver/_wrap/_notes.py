@@ -23,6 +23,7 @@ def about_constructor(
             f"warning: at every takeover, {name} sends {', '.join(map(repr, startup))}; check that "
             "this changes no output"
         )
+
     # A real socket or serial port has no device clear.
     is_stream = stand_in.address.endswith("::SOCKET") or stand_in.address.startswith("ASRL")
     if stand_in.has_cleared and not (has_link and is_stream):
@@ -82,6 +83,7 @@ def about_wait(quantity: Quantity) -> str:
         )
     if quantity.wait == Wait.STEPS:
         return f"{start}; a stop ends its steps"
+
     return (
         f"warning: {start}, but the class has no method that halts the instrument; a stop fails "
         f"until you complete stop_{quantity.name}"

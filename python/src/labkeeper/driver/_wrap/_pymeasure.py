@@ -73,6 +73,7 @@ def construct(cls: type, link: StandIn, arguments: dict[str, Value]) -> Any:
         if link.has_communicated():
             raise
         raise failure from None
+
     if getattr(instrument.adapter, "_link", None) is not link:
         raise TypeError("the class replaces the adapter that it is given")
     return instrument
@@ -110,6 +111,7 @@ def members(
     ):
         if not name.startswith("_"):
             yield prefix + name, (instrument, name, member)
+
     for name, child in list(vars(instrument).items()):
         if (
             isinstance(child, CommonBase)
@@ -126,12 +128,14 @@ def _definition(owner: Any, member: Any) -> dict[str, Any]:
     """
     if not getattr(member.fget, "__qualname__", "").startswith("CommonBase.control."):
         return {}
+
     found = dict(inspect.getclosurevars(member.fget).nonlocals)
     for function in filter(None, (member.fget, member.fset)):
         found |= {
             name: parameter.default
             for name, parameter in inspect.signature(function).parameters.items()
         }
+
     if hasattr(member, "prefix"):
         found = {
             key: getattr(owner, f"{member.prefix}{member.name}_{key}", value)
@@ -145,6 +149,7 @@ def describe(name: str, path: str, member: Any, stand_in: StandIn) -> Quantity:
     definition = _definition(owner, prop)
     if prop.fget is None or definition.get("get_command", "") is None:
         raise Unsupported("it cannot be read")
+
     text = " ".join(
         (prop.fget.__doc__ or prop.__doc__ or "")
         .removesuffix("(dynamic)")
@@ -155,6 +160,7 @@ def describe(name: str, path: str, member: Any, stand_in: StandIn) -> Quantity:
     sentence = re.split(r"(?<=\.) (?=[A-Z:])", text)[0]
     if re.search(r"(?i)\b(list|tuple|array|dict|dictionary)\b", sentence):
         raise Unsupported("it has several values")
+
     unit = _UNIT.search(sentence)
     quantity = Quantity(
         name,
@@ -166,6 +172,7 @@ def describe(name: str, path: str, member: Any, stand_in: StandIn) -> Quantity:
     )
     if not definition:
         quantity.find_wait(prop.fset, owner)
+
     values = definition.get("values", ())
     validator = definition.get("validator")
     if definition.get("map_values"):
@@ -177,9 +184,11 @@ def describe(name: str, path: str, member: Any, stand_in: StandIn) -> Quantity:
                 for index, key in enumerate(values)
                 if responses.index(responses[index]) == index
             ]
+
         quantity.set_choices(values, is_mapped=True)
         stand_in.record(lambda: getattr(owner, attribute))
         return quantity
+
     observed = stand_in.kind_of(lambda: getattr(owner, attribute))
     command = str(definition.get("set_command") or "")
     if validator in (validators.strict_discrete_set, validators.truncated_discrete_set):
@@ -196,6 +205,7 @@ def describe(name: str, path: str, member: Any, stand_in: StandIn) -> Quantity:
             if re.search(r"%\d*[di]", command) and not is_scaled and observed is not str
             else float
         )
+
     if quantity.kind is None:
         _infer_kind(quantity, observed, command)
     if quantity.kind is bool and observed not in (bool, int, float):

@@ -88,6 +88,7 @@ def describe(name: str, path: str, member: Any, stand_in: StandIn) -> Quantity:
         raise Unsupported("it cannot be read")
     if getattr(member.get_raw, "__name__", "") == "_get_manual_parameter":
         raise Unsupported("the class stores it instead of reading it from the instrument")
+
     label = "" if member.label == member.name else member.label
     quantity = Quantity(
         name, path, description=str(label), unit=str(member.unit or ""), has_setter=member.settable
@@ -98,6 +99,7 @@ def describe(name: str, path: str, member: Any, stand_in: StandIn) -> Quantity:
             quantity.wait = Wait.STEPS
         elif member.inter_delay + member.post_delay >= LONG_SLEEP_S:
             quantity.wait = Wait.PAUSE
+
         # A function that was passed as `set_cmd` is inside a `Command`.
         quantity.find_wait(
             getattr(member.set_raw, "_cmd", member.set_raw),
@@ -105,10 +107,12 @@ def describe(name: str, path: str, member: Any, stand_in: StandIn) -> Quantity:
             member.root_instrument,
             member,
         )
+
     if member.val_mapping:
         quantity.set_choices(member.inverse_val_mapping.values(), is_mapped=True)
         stand_in.record(member.get)
         return quantity
+
     observed = stand_in.kind_of(member.get)
     if isinstance(vals, _validators.Ints):
         quantity.kind = int
@@ -119,6 +123,7 @@ def describe(name: str, path: str, member: Any, stand_in: StandIn) -> Quantity:
         quantity.set_limits(vals.min_value, vals.max_value)
     elif isinstance(vals, (_validators.Enum, _validators.OnOff, _validators.Bool)):
         quantity.set_choices(vals.valid_values, is_mapped=False)
+
     if quantity.kind is bool and observed not in (bool, int, float):
         quantity.kind = str
         quantity.has_setter = False  # Any text would count as true.

@@ -153,6 +153,7 @@ def _methods(quantity: Quantity, name: str, labels: str, library: Library) -> li
     kind = "int" if quantity.has_labels else quantity.kind.__name__
     keys = _tag_keys(quantity, labels)
     value = library.GET.format(path=quantity.path)
+
     # A class can pass a response on as text, and `bool` alone would turn "0" or "OFF" into true.
     conversions = {
         "int": f"_integer({value})",
@@ -175,6 +176,7 @@ def _methods(quantity: Quantity, name: str, labels: str, library: Library) -> li
     ]
     if not quantity.is_writable:
         return lines
+
     setter = []
     if quantity.has_labels:
         setter += [
@@ -188,6 +190,7 @@ def _methods(quantity: Quantity, name: str, labels: str, library: Library) -> li
             'if ";" in value or not value.isprintable():',
             '    raise DeviceError(f"{value!r} would start another command")',
         ]
+
     setter.append(
         library.SET.format(
             path=quantity.path, value=f"{labels}[value]" if quantity.has_labels else "value"
@@ -216,6 +219,7 @@ def _stop(quantity: Quantity) -> list[str]:
             f'"""Ends the pause after a change of {quantity.name}"""',
             "# If the instrument moves during that pause, add the command that halts it.",
         ]
+
     return [
         docstring,
         "# Replace this with the command that halts the instrument.",
@@ -260,6 +264,7 @@ def driver(
         *_indented([*warning, *(line.replace("= CLASS(", f"= {alias}(", 1) for line in opening)]),
         *(["", "def close(self) -> None:", *_indented(library.CLOSE)] if library.CLOSE else []),
     ]
+
     constants = []
     taken = {name.lower() for name in _RESERVED}
     for quantity in quantities:
@@ -272,10 +277,12 @@ def driver(
         while {form.format(name).lower() for form in forms} & taken:
             name += "_"
         taken |= {form.format(name).lower() for form in forms}
+
         quantity.name = name
         labels = f"{name.upper()}_LABELS"
         constants += [f"{labels} = {literal(quantity.choices)}"] if quantity.has_labels else []
         body += _methods(quantity, name, labels, library)
+
     raises = any("raise DeviceError" in line for line in body)
     functions = []
     for name, function in _CONVERSIONS.items():
