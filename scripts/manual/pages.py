@@ -2,7 +2,7 @@
 
 Every file is known by its path in the repository, so MkDocs resolves and checks each link as a
 repository browser would. A file or folder outside docs/ becomes a page under repository/ if another
-page links to it.
+page links to it. The release notes are pages too, but outside the navigation and the search.
 """
 
 import posixpath
@@ -15,6 +15,7 @@ from mkdocs.structure.files import File, Files, InclusionLevel
 from mkdocs.structure.pages import Page
 
 ROOT = Path(__file__).resolve().parents[2]
+RELEASE_NOTES = "docs/releases/"
 PICTURES = (".png", ".jpg", ".svg", ".gif", ".webp")
 LINK = re.compile(r"\]\(([^)#\s:]+)[)#]")
 TABLE_ROW = re.compile(r"^ *\|.*", re.MULTILINE)
@@ -56,7 +57,8 @@ def is_in_repository(path: str) -> bool:
 def site_file(path: str, config: MkDocsConfig) -> File:
     is_in_manual = path.startswith("docs/")
     destination = path.removeprefix("docs/") if is_in_manual else f"repository/{path}"
-    inclusion = InclusionLevel.INCLUDED if is_in_manual else InclusionLevel.NOT_IN_NAV
+    is_in_navigation = is_in_manual and not path.startswith(RELEASE_NOTES)
+    inclusion = InclusionLevel.INCLUDED if is_in_navigation else InclusionLevel.NOT_IN_NAV
     if path.endswith((".md", *PICTURES)):
         destination = re.sub(r"\.md$", ".html", re.sub(r"\bREADME\.md$", "index.md", destination))
         return File(
@@ -90,7 +92,10 @@ def on_page_markdown(markdown: str, page: Page, **_: Any) -> str:
     if isinstance(page.file, SourcePage):
         page.meta["search"] = {"exclude": True}
         return markdown
-    if page.url.startswith(("internals/", "repository/")):
+    if page.file.src_uri.startswith(RELEASE_NOTES):
+        # They describe older behaviour, which a search for the present one must not find.
+        page.meta["search"] = {"exclude": True}
+    elif page.url.startswith(("internals/", "repository/")):
         # Most readers are users, so the pages for developers come last in the search results.
         page.meta["search"] = {"boost": 0.2}
     return indent_lists(TABLE_ROW.sub(unescape_pipes, markdown))
