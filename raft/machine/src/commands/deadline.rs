@@ -23,6 +23,8 @@ impl Machine {
         for action in self.commands.actions_before(record) {
             waited_until = waited_until.max(end_of(action).unwrap_or(now));
 
+            // The actions come newest first. All older ones had ended when this one started, so
+            // they cannot extend the wait.
             if self.has_taken_turn(action) {
                 break;
             }

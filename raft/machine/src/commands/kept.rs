@@ -48,12 +48,14 @@ impl Machine {
         let spec = self.kept_spec(tag)?;
         let setpoint = self.setpoints.get(tag)?;
 
+        // The safe value has replaced the setpoint, so an undo must not bring that setpoint back.
         let drift = self.drifts.get(tag);
         if drift.is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. })) {
             return spec.safe.clone();
         }
 
         match setpoint.state {
+            // This setpoint may not have been delivered, so the value from before it still counts.
             CommandState::Committed => self
                 .commands
                 .get(&setpoint.command_id)?
@@ -100,6 +102,7 @@ impl Machine {
             .setpoints
             .get(&record.tag)
             .is_some_and(|setpoint| is_set_by(setpoint, record));
+        // The tag's type or limits may have changed since the previous value was set.
         let accepted = self
             .site
             .tag(&record.tag)

@@ -51,7 +51,9 @@ pub(crate) struct DispatchIntent {
 /// Returns whether a command may go from one state to another.
 pub(crate) fn is_valid_transition(from: CommandState, to: CommandState) -> bool {
     match to {
+        // A request is rejected instead of being committed, never afterwards.
         CommandState::Rejected => false,
+        // `expired` guarantees that nothing was written, and a dispatched command may have been.
         CommandState::Expired => from == CommandState::Committed,
         _ => !from.is_terminal() && rank(to) > rank(from),
     }
@@ -158,6 +160,7 @@ impl Machine {
             changed.dispatched_epoch = Some(intent.epoch);
         }
 
+        // A command that a newer setpoint has replaced must not change that setpoint's state.
         if let Some(setpoint) = self.setpoints.get_mut(&record.tag)
             && is_set_by(setpoint, &record)
         {

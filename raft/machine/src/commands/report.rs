@@ -56,6 +56,8 @@ impl Machine {
 
         let ownership = self.stored_ownership(record.tag.segment());
         let is_from_owner = ownership.owner == Some(node) && ownership.epoch == report.epoch;
+        // Only the owner knows whether a running action has stopped or has ended first. So it may
+        // report a cancellation, but only one that was requested.
         let confirms_stop =
             report.state == CommandState::Cancelled && record.call.stop_requested_by.is_some();
         let may_report_state = is_reportable(report.state) || confirms_stop;
@@ -75,6 +77,8 @@ impl Machine {
             return;
         };
 
+        // Progress is not a step. The action stays `dispatched`, and its steps do not grow with
+        // each report.
         if is_progress(record, report) {
             self.commands.update_call(&report.id, |call| {
                 call.progress = truncate(report.output.clone(), MESSAGE_LEN_MAX)
@@ -83,6 +87,8 @@ impl Machine {
             return;
         }
 
+        // An actor's method has already run when its assignments are refused. `failed` would claim
+        // that it had no effect, so the outcome is unknown.
         if report.state == CommandState::Written
             && !report.assignments.is_empty()
             && let Err(cause) = self.store_assignments(&report.id, &report.assignments, effects)
@@ -111,6 +117,7 @@ impl Machine {
             report.state,
             CommandState::Failed | CommandState::VerifyFailed | CommandState::Expired
         );
+        // This precedes the step, which may remove the ramp of the command.
         if has_failed && let Some((_, cause)) = &error {
             self.raise_ramp_failed(&report.id, cause, effects);
             self.await_caller(&report.id, effects);

@@ -55,6 +55,9 @@ impl Machine {
                 msg!(command_id_is_zero),
             ));
         }
+
+        // A retry is recognized before any validation. It must get the first result, even if a
+        // hold, an interlock or the deadline would refuse the request now (A1).
         if let Some(existing) = self.commands.get(&request.id) {
             return check_retry(existing, &request).map(Reply::Command);
         }
@@ -62,6 +65,7 @@ impl Machine {
         check_text_lengths(&request, &origin)?;
 
         let validated = self.validate_setpoint(&request, &origin);
+        // The validation needs the selection, so it is consumed only afterwards.
         self.consume_selection(&request.tag, &request.id);
         let refusal = validated
             .as_ref()
@@ -176,6 +180,8 @@ impl Machine {
         // The kept value depends on the state of the open command, so it is read before that
         // command is superseded.
         let kept_value = self.kept_value(&request.tag);
+
+        // A setpoint is an absolute value, so the owner need not write the older one first.
         if let Some(id) = self.outstanding_setpoint_command(&request.tag) {
             let error = (ErrorCode::Superseded, msg!(superseded_by, request.id));
             self.end_command(&id, CommandState::Superseded, error, effects);
@@ -217,6 +223,7 @@ impl Machine {
         );
 
         self.end_drift(&request.tag, effects);
+        // The ramp belongs to the replaced setpoint. Its pause or stop must not apply to this one.
         self.operate.ramps.remove(&request.tag);
 
         let accepted = AcceptedSetpoint {

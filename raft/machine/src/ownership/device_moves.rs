@@ -74,6 +74,7 @@ impl Machine {
                 let ownership = self.stored_ownership(device.segment.as_str());
                 (device.address.clone(), ownership.session)
             })
+            // A segment without a session has no owner that could confirm the release.
             .filter(|(_, session)| *session != SessionId(0))
             .collect();
 

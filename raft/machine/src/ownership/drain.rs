@@ -38,6 +38,8 @@ impl Machine {
             return;
         };
 
+        // Undoing the drain helps only if the segment can return to this node, and no other node
+        // reaches the devices.
         let is_alive = self
             .sessions
             .get(&node)

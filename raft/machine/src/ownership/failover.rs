@@ -76,11 +76,13 @@ impl Machine {
 
         let mut causes: Vec<Message> = Vec::new();
         for standby in standbys {
+            // One standby that may reach the devices is enough for a failover.
             if !matches!(standby.reason, PlacementReason::PoorReach { .. }) {
                 return None;
             }
             causes.push(joined!(self.node_name(standby.node), " ", standby.reason));
         }
+        // Without an eligible standby, no path is to blame.
         if causes.is_empty() {
             return None;
         }

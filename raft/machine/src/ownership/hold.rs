@@ -78,6 +78,7 @@ impl Machine {
         });
 
         for (tag, reason) in held {
+            // The tag has been held without a break, so a further takeover keeps the time.
             let since = self
                 .holds
                 .get(&tag)
@@ -88,6 +89,8 @@ impl Machine {
                     reason,
                     epoch,
                     since,
+                    // A reading from before this takeover may be outdated. The new owner reports
+                    // its own.
                     actual: None,
                 },
             );
@@ -102,6 +105,8 @@ impl Machine {
         tag: &TagSpec,
         (previous_epoch, cause): (Epoch, TakeoverCause),
     ) -> Option<HoldReason> {
+        // This reason comes first, because it is the only one that also stops the policy `safe`. A
+        // takeover must not replace it with a weaker one.
         if self.has_restore_hold(path) {
             return Some(HoldReason::Restored);
         }
@@ -228,6 +233,7 @@ impl Machine {
         (actor, reason): (&str, &str),
         effects: &mut Vec<Effect>,
     ) -> Option<Message> {
+        // An open command would otherwise write its value over the adopted one.
         if let Some(id) = self.outstanding_setpoint_command(tag) {
             self.end_command(
                 &id,
@@ -247,6 +253,8 @@ impl Machine {
             crate::text::value(&value)
         );
 
+        // The new revision makes a request that expects the replaced setpoint fail. The device
+        // already has the value, so it counts as verified.
         let revision = setpoint.revision.next();
         let state = CommandState::Verified;
         let command_id = setpoint.command_id;

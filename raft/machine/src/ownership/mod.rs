@@ -102,12 +102,15 @@ impl Machine {
             let choice = self.placement_decision(&segment, before, &loads).choice;
             match before.owner {
                 None => self.grant(segment.as_str(), choice, None, effects),
+                // The owner may be writing, so the segment moves only when the owner has released
+                // it.
                 Some(owner) => self.plan_move(
                     segment.as_str(),
                     choice.filter(|choice| *choice != owner),
                     effects,
                 ),
             }
+            // The next decision must count this one, or all segments would choose the same node.
             loads.record_move(before, self.stored_ownership(segment.as_str()));
         }
 
@@ -168,11 +171,15 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) {
         let before = self.stored_ownership(segment);
+        // Only the end of a session takes a segment from a lost owner, so a node without a live
+        // session must not get one.
         let session = to
             .and_then(|to| self.sessions.get(&to))
             .filter(|session| session.alive)
             .map_or(SessionId(0), |session| session.id);
         let owner = if session == SessionId(0) { None } else { to };
+        // The segment stays unowned. A new epoch would fence no owner, and every review would add
+        // an audit entry.
         if owner.is_none() && before.owner.is_none() {
             return;
         }
@@ -185,6 +192,7 @@ impl Machine {
             epoch,
             since: self.time,
             successor: None,
+            // The vacancy is kept for the next owner, whose holds depend on how the last one left.
             vacancy: if owner.is_none() { vacancy } else { None },
         };
 
@@ -205,6 +213,9 @@ impl Machine {
             }
             self.suspend_for_takeover(effects);
 
+            // A process that gets its own segment back has released it itself, so no unknown write
+            // can follow. After a restart, the node's previous process may have been lost in the
+            // middle of a write.
             let same_process = before.owner == owner
                 && vacancy.is_some_and(|vacancy| vacancy.cause != TakeoverCause::Restarted);
             if !same_process {
@@ -304,6 +315,8 @@ impl Machine {
         let planned = configured
             .as_ref()
             .map(|name| self.placement_decision(name, before, &NodeLoads::of(self)));
+        // The successor may have failed or been drained while the owner was closing its
+        // connections.
         let planned = planned
             .filter(|decision| decision.choice == before.successor && before.successor.is_some());
 
@@ -404,6 +417,7 @@ impl Machine {
             .get(segment)
             .and_then(|spec| spec.home.as_ref());
         let reports = self.reach_reports.get(segment.as_str());
+        // A planned move already counts for the successor, as it does in `NodeLoads`.
         let next = ownership.successor.or(ownership.owner);
 
         let unopened = self.unopened_by_node(site, segment.as_str());

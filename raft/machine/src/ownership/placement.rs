@@ -133,6 +133,8 @@ pub(crate) struct PlacementDecision {
 pub(crate) fn decide(input: &PlacementInput) -> PlacementDecision {
     let Some(owner) = input.owner else {
         return PlacementDecision {
+            // A stalled node or one with poor reach is still better than no owner, so a node need
+            // only be usable here.
             choice: best_candidate(input.nodes.iter().filter(|node| node.is_usable())),
             cause: None,
             due: None,
@@ -153,6 +155,7 @@ pub(crate) fn decide(input: &PlacementInput) -> PlacementDecision {
     };
 
     if let Some(cause) = forced_move_cause(input, owner) {
+        // Without a suitable successor, a move would gain nothing and would interrupt control.
         return move_to(suitable_successor(input, owner), cause).unwrap_or(keep_owner);
     }
 
@@ -165,6 +168,7 @@ pub(crate) fn decide(input: &PlacementInput) -> PlacementDecision {
     let reach = better_reach(input, owner);
     let is_due = |&(_, due): &(NodeId, Timestamp)| due <= input.now;
 
+    // An output that must be safe matters more than the home node, so this move comes first.
     if let Some((node, _)) = forced.filter(is_due) {
         return move_to(Some(node), TakeoverCause::PoorReach).unwrap_or(keep_owner);
     }
@@ -239,6 +243,7 @@ pub(super) fn suitable_successor(input: &PlacementInput, owner: NodeId) -> Optio
     let loses_too_much = |node: &NodeView| match forced_move_cause(input, owner) {
         Some(TakeoverCause::Stalled) => node.unopened.is_much_worse_than(kept),
         Some(TakeoverCause::Drained) | None => node.unopened.abandons(kept),
+        // The owner was removed or is unable to run the segment, so any suitable node is better.
         Some(_) => false,
     };
     let suitable = || {
@@ -277,6 +282,7 @@ fn home_return(input: &PlacementInput, owner: NodeId) -> Option<(NodeId, Timesta
     };
 
     let alive_since = home.alive_since?;
+    // A node that has only just regained its devices may lose them again, so its wait starts again.
     let since = home
         .reach
         .map_or(alive_since, |report| report.since.max(alive_since));

@@ -34,6 +34,7 @@ impl Machine {
             .quarantined
             .get(&device)
             .map(|quarantine| &quarantine.reason);
+        // A repeated report must not add an audit entry, or change when the quarantine began.
         if current_reason == reason.as_ref() {
             return Ok(Reply::Done);
         }

@@ -98,6 +98,7 @@ impl Machine {
                 self.force_for_policy(&tag);
             }
 
+            // The device has differed since the first report, so a later one keeps the time.
             let since = self
                 .drifts
                 .get(&tag)

@@ -170,6 +170,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         let Session { seq: newest, .. } = self.live_session(node, session)?;
+        // A removed node may still run. Refusing its renewals makes it give up its devices.
         if !self.nodes.contains_key(&node) {
             return Err(fenced(node, session, msg!(node_was_removed)));
         }
@@ -240,6 +241,7 @@ impl Machine {
             return;
         };
 
+        // The session is marked first, so that placement does not choose this node again.
         session.alive = false;
         session.ended = Some(self.time);
         let last_renewal = session.last_timely_renewal();

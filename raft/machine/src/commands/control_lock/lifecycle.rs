@@ -32,6 +32,8 @@ impl Machine {
         }
         self.check_scope(&scope)?;
 
+        // A lock whose handover is due does not block. Otherwise a client that keeps renewing it
+        // could keep control while its user is away.
         let conflicts = self.conflicting_locks(&scope, &origin.actor);
         let blocking = conflicts.iter().find_map(|other| {
             let lock = self.control_locks.held.get(other)?;
@@ -82,6 +84,7 @@ impl Machine {
         };
         let until = self.time.saturating_add(duration);
 
+        // Taking the same lock again only extends it, like a renewal, which is not audited either.
         if !is_repeat {
             let client_suffix = if origin.client.is_empty() {
                 Message::default()

@@ -75,6 +75,9 @@ impl Machine {
             .value
             .clone()
             .unwrap_or_else(|| self.default_action_value(&request.tag));
+
+        // A retry is recognized before any validation. The action may have been executed, so a
+        // refusal now would give the client a false outcome.
         if let Some(existing) = self.commands.get(&request.id) {
             let is_same = existing.kind == CommandKind::Action
                 && existing.tag == request.tag
@@ -175,6 +178,8 @@ impl Machine {
             }
         }
 
+        // A stop skips the admission, because no hold, control lock or interlock may keep a move
+        // going.
         let stop = self.accept_as_stop(tag, Some(requested), &request.arguments);
         let is_stop = stop.is_some();
         let accepted = match stop {
@@ -202,6 +207,7 @@ impl Machine {
             });
         }
 
+        // A stop waits for no other command, so it cannot be part of a cycle.
         if !is_stop && let Some(message) = self.find_deadlock(&request.sender, tag) {
             return Err(rejected(ErrorCode::Deadlock, message));
         }

@@ -34,6 +34,7 @@ impl Machine {
         }
 
         if self.is_stoppable(&record) {
+            // A repeated request changes nothing, so a retry adds no second audit entry.
             if record.call.stop_requested_by.is_none() {
                 self.commands
                     .update_call(id, |call| call.stop_requested_by = Some(actor.to_owned()));

@@ -354,6 +354,8 @@ impl Machine {
                     msg!(ramp_is_stopping, tag, ramp.by),
                 ));
             }
+            // The request is already in effect, or a stop has overtaken it. Succeeding makes a
+            // retry harmless.
             _ => return Ok(Reply::Command(record)),
         };
 
@@ -478,6 +480,7 @@ impl Machine {
         let (tag, command) = subject;
         self.require_owner(node, segment, epoch)?;
 
+        // A late report about an earlier command must not change the ramp of a newer setpoint.
         let active = self
             .active_ramp(tag)
             .filter(|(record, _)| record.id == *command && tag.segment() == segment);
@@ -588,6 +591,7 @@ impl Machine {
 
         match record.state() {
             CommandState::Committed | CommandState::Dispatched => {}
+            // A failed verification also follows the write of the target, so no step is left.
             CommandState::Written | CommandState::Verified | CommandState::VerifyFailed => {
                 if ramp.state != RampState::Done {
                     ramp.state = RampState::Done;

@@ -76,6 +76,7 @@ impl Machine {
 
         let SelectionRequest { id, tag, .. } = &request;
         let RequestOrigin { actor, client, .. } = &origin;
+        // A command with this id would count as a retry, so it could never use the selection.
         if self.commands.get(id).is_some() {
             return Err(Rejection::new(
                 ErrorCode::CommandIdReused,
@@ -92,6 +93,7 @@ impl Machine {
                     describe_selection(tag, current),
                 ));
             }
+            // A retry must not extend the selection, or discard its countersignature.
             if current.id == *id && is_same_value(&current.value, &value) {
                 return Ok(Reply::Done);
             }
@@ -119,6 +121,8 @@ impl Machine {
                 client,
                 until,
                 term: self.term,
+                // A countersignature approves one id and value, so a new selection does not inherit
+                // it.
                 countersigned_by: None,
             },
         );
@@ -289,6 +293,7 @@ impl Machine {
         }
 
         let selection_needed = || (ErrorCode::SelectionNeeded, msg!(selection_needed, tag, id));
+        // An invalid selection is looked up too, so that the error can say why it has ended.
         let current = self
             .operate
             .selections

@@ -86,6 +86,8 @@ impl Machine {
             self.end_command(&id, CommandState::Cancelled, stopped_by(actor), effects);
         }
 
+        // A tag that is its own readback can show the target while the device is still moving. Only
+        // `done` or a separate readback shows that it has arrived.
         let has_evidence = self.site.tag(tag).is_some_and(|(_, spec)| {
             spec.done.is_some()
                 || spec
@@ -129,6 +131,7 @@ impl Machine {
         self.cancel_actions(tag.segment(), |action| action == tag, actor, effects);
         self.end_policy_ramp(tag, effects);
 
+        // A halt that found nothing to end, such as a retry, leaves no audit entry.
         if effects.len() > effects_before {
             self.write_audit(AuditEvent {
                 actor,
@@ -186,12 +189,15 @@ impl Machine {
         let actions = self
             .outstanding(segment)
             .filter(|record| record.kind == CommandKind::Action && is_affected(&record.tag));
+        // An earlier stop is kept, because it cannot start a move.
         let actions: Vec<_> = actions
             .filter(|record| !self.is_stop(record) && record.call.stop_requested_by.is_none())
             .cloned()
             .collect();
 
         for record in actions {
+            // An action is sent only after its `dispatched` report is committed (A16), so no owner
+            // has sent this one.
             if record.state() == CommandState::Committed {
                 self.end_command(
                     &record.id,
