@@ -170,6 +170,7 @@ impl ActionJob {
             CommandState::Written => Phase::Verifying {
                 until: now.saturating_add(verify_timeout(&settings)),
             },
+            // The action is dispatched, so it may have been sent. It must not be sent again (A16).
             _ => Phase::InDoubt,
         };
 
@@ -205,6 +206,7 @@ impl ActionJob {
             Phase::Verifying { .. } if self.settings.verification.is_some() => {
                 Next::Verify(Duration::ZERO)
             }
+            // The verification was removed from the configuration, so `written` is final.
             Phase::Verifying { .. } => Next::End,
             Phase::Writing | Phase::InDoubt => self.enter_doubt(
                 now,
@@ -343,12 +345,16 @@ impl ActionJob {
             Ok(mark) => {
                 self.mark = Some(mark);
                 self.phase = Phase::CommittingIntent;
+                // The read may have outlasted the deadline. The action can end as expired only
+                // while no intent is reported.
                 if self.is_too_late(now) {
                     self.end_as_expired(now)
                 } else {
                     self.report_intent()
                 }
             }
+            // Without a mark, the counter could not resolve a lost response. So the action waits
+            // for one.
             Err(error) => {
                 self.last_error = error;
                 if self.is_too_late(now) {
@@ -379,6 +385,7 @@ impl ActionJob {
             return Next::Write(pause);
         }
 
+        // The intent is committed, and a dispatched command cannot expire. So the action fails.
         let message =
             format!("not executed: the device did not accept it before the deadline: {error}");
         self.end(
@@ -413,7 +420,10 @@ impl ActionJob {
         };
 
         match good_value(reading) {
+            // The increase can still be explained by earlier actions alone, and this one may be
+            // counted later.
             Ok(count) if may_still_count(&count) => Next::Probe(RETRY_AFTER),
+            // `within` has passed, so an executed action would have been counted by now.
             Ok(count) if self.mark.as_ref() == Some(&count) => {
                 let message = format!(
                     "not executed: the device's counter is still {count} ({})",
@@ -425,7 +435,9 @@ impl ActionJob {
                     Some((ErrorCode::WriteFailed, message)),
                 )
             }
+            // The counter has counted all earlier actions, and exactly one more.
             Ok(count) if increase(&count) == Some(uncounted + 1.0) => self.handle_written(now),
+            // The counter may have been reset, or have counted an action from another source.
             Ok(count) => {
                 let mark = self
                     .mark
@@ -467,6 +479,8 @@ impl ActionJob {
             Err(error) => error,
         };
 
+        // The action was executed, so a readback that differs is only read again. Nothing is sent a
+        // second time.
         if is_still_waiting(until, now, verify_timeout(&self.settings)) {
             return Next::Verify(self.verify_pause());
         }

@@ -60,6 +60,8 @@ pub fn assignments(
         return BTreeMap::new();
     };
 
+    // The session must match too. A grant to an earlier session of this node is not covered by the
+    // lease that it holds now.
     let owned = machine
         .ownerships()
         .filter(|(_, ownership)| ownership.owner == Some(me) && ownership.session == session);
@@ -88,6 +90,7 @@ pub fn assignments(
             },
         )
     });
+    // The handovers come last, so that they replace `Control` for the same segment.
     controlled.chain(handed_over).collect()
 }
 
@@ -126,6 +129,8 @@ pub fn steps(
 ) -> Vec<Step> {
     let mut steps = vec![];
     for (segment, &epoch) in running {
+        // A new epoch is a new ownership, even on the same node. It must begin with a takeover,
+        // which reads the devices first (A12).
         let is_obsolete = assigned
             .get(segment)
             .is_none_or(|assignment| assignment.epoch != epoch);
@@ -232,6 +237,8 @@ pub fn commands_from(
         }
 
         if !is_allowed {
+            // The command can become ready without a new log entry, so the next call must see it
+            // again.
             *cursor = record.log_index.min(*cursor);
         } else if has_action && is_in_progress(machine, record) {
             with_command.insert(device);

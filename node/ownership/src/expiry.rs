@@ -116,6 +116,8 @@ impl Expiry {
     pub fn handle_leadership(&mut self, leading: bool, term: u64, now: Moment) {
         if leading && self.term != Some(term) {
             for timer in self.timers.values_mut() {
+                // A grace period never shortens a timer, because the holder's lease may still be
+                // valid.
                 timer.due = timer.due.max(now.saturating_add(timer.grace_period(now)));
             }
         }
@@ -131,6 +133,8 @@ impl Expiry {
     ) {
         let mut before = std::mem::take(&mut self.timers);
         for (node, session) in sessions.into_iter().filter(|(_, session)| session.alive) {
+            // Only a new renewal or session restarts a timer. Otherwise any change of the sessions
+            // would postpone the expiry of a lost node.
             let running = before
                 .remove(&node)
                 .filter(|timer| (timer.session, timer.seq) == (session.id, session.seq));

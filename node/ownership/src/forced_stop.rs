@@ -129,6 +129,7 @@ impl ForcedStop {
     /// Returns why the device is not confirmed at rest.
     pub fn doubt(&self, motion: Motion) -> Option<String> {
         match (motion, &self.last_outcome) {
+            // A device at rest may be about to start a move, so the first stop is always sent.
             (_, None) => Some("its stop has not been sent".into()),
             (Motion::AtRest | Motion::Short(_), _) | (Motion::Unreported, Some(Ok(()))) => None,
             (_, Some(Err(error))) => Some(format!("its stop was {error}")),

@@ -153,6 +153,8 @@ impl Interlock {
         match requirement {
             Requirement::Violated(reason) => self.handle_unmet(reason, now),
             Requirement::Indeterminate(reason) => {
+                // Inputs that have not been read yet are no fault, or every takeover would trip. An
+                // input that is lost after a verdict gets no grace period.
                 if self.verdict != Verdict::Unknown || now >= self.grace_until {
                     self.handle_unmet(reason, now);
                 }
@@ -169,6 +171,7 @@ impl Interlock {
         record: RecordedInterlock,
         now: Moment,
     ) -> bool {
+        // A latched interlock blocks until it is reset, so waiting for the delay would not help.
         if record.is_latched {
             return false;
         }
@@ -226,8 +229,10 @@ impl Interlock {
         let since = *self.steady_since.get_or_insert(now);
         let is_steady = now.saturating_since(since) >= RECOVERY_DELAY;
         let is_healthy = match self.verdict {
+            // Nothing has tripped under this verdict, so there is no recovery to wait for.
             Verdict::Unknown | Verdict::Healthy => true,
             Verdict::Pending(_) => is_steady,
+            // A recovery before the trip is committed would lose the trip, and with it the latch.
             Verdict::Tripped(_) => is_steady && record.tripped == Some(true),
         };
         if is_healthy {

@@ -177,6 +177,8 @@ impl SetpointJob {
     ) -> Self {
         let state = record.state();
         let is_dispatched = matches!(state, CommandState::Dispatched | CommandState::Written);
+        // An owner writes before it reports. So an inherited command may have been written even if
+        // it is still `committed` (A7).
         let may_be_written = is_inherited || is_dispatched;
         let reads_first = may_be_written && verification.is_some();
 
@@ -200,6 +202,8 @@ impl SetpointJob {
             may_be_written,
             is_dispatched,
             was_written: state == CommandState::Written,
+            // An earlier send counts towards the limit. The log does not show whether there were
+            // more.
             sent: u32::from(is_dispatched),
             last_error: String::new(),
             reports: vec![],
@@ -280,6 +284,8 @@ impl SetpointJob {
                 self.write_or_give_up(now, BUSY_RETRY_DELAY)
             }
             Event::Refused(code, error) => self.end(CommandState::Failed, now, Some((code, error))),
+            // The device may have acted in both cases, so the readback decides whether to send
+            // again.
             Event::MayHaveReached(error) | Event::Faulted(error) => {
                 self.handle_lost_response(error, now)
             }
@@ -309,11 +315,13 @@ impl SetpointJob {
         let actual = match reading {
             Ok(sample) => match current_value(&sample) {
                 Some(value) if value.within(&self.wanted, tolerance) => {
+                    // A matching value is not enough while the device may still be moving.
                     if self.objection().is_none() {
                         return self.end(CommandState::Verified, sample.time, None);
                     }
                     value.to_string()
                 }
+                // The device will keep this value, so waiting longer cannot verify the write.
                 Some(value) if self.is_readback_final && self.was_written => {
                     return self.verify_failed(&value.to_string(), now);
                 }
@@ -337,9 +345,13 @@ impl SetpointJob {
             {
                 Next::Read(self.verify_pause(until, now))
             }
+            // A confirmed write is never repeated, and an unconfirmed one only up to the limit
+            // (A18).
             Phase::Verifying { .. } if self.was_written || self.sent >= WRITES_MAX => {
                 self.verify_failed(&actual, now)
             }
+            // The write was not confirmed and has not taken effect in time, so it was probably
+            // lost.
             Phase::Verifying { .. } => {
                 self.last_error = format!("it reads {actual}");
                 self.write_or_give_up(now, Duration::ZERO)
@@ -371,6 +383,7 @@ impl SetpointJob {
             return self.verify_from(now);
         }
 
+        // Without a readback, only a confirmed repetition can show that the device has the value.
         if self.sent >= WRITES_MAX {
             self.give_up(now)
         } else {
@@ -469,6 +482,7 @@ impl SetpointJob {
             format!(": {}", self.last_error)
         };
 
+        // `expired` would guarantee that nothing was written.
         if self.may_be_written {
             let message = format!(
                 "the device may have accepted {}, but the write is unconfirmed{cause}",

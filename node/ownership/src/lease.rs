@@ -224,6 +224,7 @@ impl Lease {
         let extra_delay = self.extra_open_delay();
         match &mut self.state {
             State::Closed { .. } | State::Opening { .. } if !self.log.may_open() => None,
+            // A response that arrives from now on would give a lease that has already run out.
             State::Opening { sent } if now >= sent.saturating_add(self.terms.lease) => {
                 Some(self.open(now))
             }
@@ -277,6 +278,8 @@ impl Lease {
     /// Handles the successful response to the opening that was proposed at `sent`. It counts as a
     /// renewal that was sent at that time.
     pub fn handle_opened(&mut self, session: SessionId, sent: Moment, now: Moment) {
+        // A response to an earlier opening is useless, because the next opening may end that
+        // session.
         if !self.is_opening(sent) {
             return;
         }
@@ -321,13 +324,19 @@ impl Lease {
             return;
         };
 
+        // The older renewals were sent earlier, so their responses cannot extend the lease further.
         held.sent.retain(|_, older| *older > sent);
         held.valid_until = held.valid_until.max(sent.saturating_add(lease));
+
+        // A renewal that leaves the lease within the margin must not cause the safe values to be
+        // written a second time.
         held.has_gone_safe &= now >= held.valid_until.saturating_sub(safe_margin);
     }
 
     /// Handles the rejection of renewal `seq` because its session has ended.
     pub fn handle_renewal_rejected(&mut self, seq: u64, _now: Moment) {
+        // Only a pending renewal is known to belong to the held session. A late rejection may be
+        // about an earlier one.
         if self.held().is_some_and(|held| held.sent.contains_key(&seq)) {
             self.state = State::PendingFence {
                 reason: "a renewal was refused: the session is over",
@@ -419,6 +428,8 @@ impl Lease {
         let held = self.held()?;
         let safe_at = self.safe_at(held);
         let valid_until = held.valid_until;
+
+        // This check comes first, because no safe value may be written once the lease has run out.
         if now >= valid_until {
             self.state = State::Closed {
                 open_at: valid_until.saturating_add(self.terms.guard),
@@ -439,6 +450,9 @@ impl Lease {
         if now < held.renew_at {
             return None;
         }
+
+        // The timer advances even if the renewal is skipped. Otherwise it would stay due, and the
+        // caller would spin while the log catches up.
         held.renew_at = now.saturating_add(self.terms.renew);
         if !self.log.may_renew() {
             return None;

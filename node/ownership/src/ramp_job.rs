@@ -209,6 +209,7 @@ impl RampJob {
             Event::NotSent(error) => self.handle_not_sent(error, READ_RETRY_DELAY, control, now),
             Event::Busy(error) => self.handle_not_sent(error, BUSY_RETRY_DELAY, control, now),
             Event::MayHaveReached(error) | Event::Faulted(error) => {
+                // The step may have moved the device, so the command must not end as expired.
                 self.mark_dispatched(now);
                 self.unconfirmed += 1;
                 if self.unconfirmed >= WRITES_MAX {
@@ -223,6 +224,8 @@ impl RampJob {
                 }
 
                 self.last_error = error;
+                // The device may have either value. Only a reading gives a start from which the
+                // next step keeps to the rate.
                 self.read(control, READ_RETRY_DELAY, now)
             }
             Event::Refused(code, error) => self.end(CommandState::Failed, now, (code, error)),
@@ -381,6 +384,8 @@ impl RampJob {
         } else {
             format!(": {}", self.last_error)
         };
+        // An owner writes a step before it reports it, so `expired` could be false for an inherited
+        // command.
         let (state, code, detail) = if self.plan.is_inherited {
             (
                 CommandState::Unknown,

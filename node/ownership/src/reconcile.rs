@@ -216,6 +216,7 @@ pub fn reconcile(
     }
 
     let verification = spec.verification(name, &setpoint.value);
+    // The command still awaits its verification, and its own job reads the device.
     if !may_be_unsafe && verification.is_some() && setpoint.state == Written {
         return None;
     }

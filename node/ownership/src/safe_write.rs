@@ -124,6 +124,8 @@ impl SafeWriteSchedule {
         if is_safe {
             self.prompt_attempts = 0;
         } else if has_returned {
+            // The device may have restarted with its output on, so the backoff must not delay the
+            // write.
             self.prompt_attempts = WRITES_MAX;
         }
 
@@ -208,6 +210,8 @@ impl SafeWriteSchedule {
             return false;
         }
 
+        // An uncertain or missing reading does not prove that the output is safe. The device's
+        // acknowledgement is then needed.
         let are_both_good = output.is_some_and(is_good) && readback.is_some_and(is_good);
         self.was_acknowledged || are_both_good
     }

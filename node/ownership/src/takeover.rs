@@ -163,6 +163,7 @@ impl Takeover {
             events: VecDeque::new(),
         };
 
+        // No device will ever report progress, so the takeover is complete at once.
         if takeover.devices.is_empty() {
             takeover.connected = Some(at);
             takeover.read = Some(at);
@@ -183,6 +184,7 @@ impl Takeover {
         self.read = self.read.or(next.read);
         self.enabled = self.enabled.or(next.enabled);
 
+        // The new configuration may have removed the last device for which the report was waiting.
         self.waiting = self
             .stages()
             .filter(|(_, stage)| *stage != Stage::Enabled)
@@ -279,6 +281,7 @@ impl Takeover {
         at: Timestamp,
     ) {
         self.handle_claimed(device, at);
+        // Only the first reading counts. A later one must not apply the policies again.
         let Some(state) = self
             .devices
             .get_mut(device)
@@ -370,6 +373,7 @@ impl Takeover {
         let Some(device) = self.devices.get_mut(name) else {
             return;
         };
+        // A command that started before a policy write has its result could be overwritten by it.
         if device.stage() != Stage::Reconciling || !device.writing.is_empty() {
             return;
         }
