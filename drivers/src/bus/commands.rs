@@ -88,6 +88,7 @@ impl BusLoop {
         }
 
         let device = self.driver.event_device();
+        // The handler may write, so it needs the lease and a device that is ready for writes.
         if (self.shared.options.lease_check)().is_ok() && self.prepare_write(device).await.is_ok() {
             let started = self.line_free_at();
             if let Err(error) = self.driver.handle_event().await {
@@ -134,6 +135,8 @@ impl BusLoop {
 
     async fn prepare_write(&mut self, device: usize) -> Result<(), NotSentReason> {
         self.check_available(device)?;
+
+        // A new owner must know the state of a device before it changes that state (A12).
         if !self
             .shared
             .milestones
@@ -240,6 +243,8 @@ impl BusLoop {
         };
 
         pending.end(WriteStatus::of(&outcome), self.shared.clock.boot_ns());
+
+        // A write without a response may have changed the device too.
         if matches!(outcome, Ok(_) | Err(WriteError::MayHaveReached(_))) {
             self.shared
                 .last_values
@@ -598,6 +603,8 @@ impl BusLoop {
         started: Instant,
     ) {
         match error {
+            // An error response shows that the device is reachable, so only silence starts a
+            // backoff.
             Some(error) if !error.device_responded() => {
                 self.on_device_failed(device, error, started)
             }

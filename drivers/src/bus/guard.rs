@@ -114,6 +114,8 @@ impl BusShared {
         let rules = Arc::clone(&self.options.rules);
         let device = device.clone();
         let tag = tag.clone();
+        // A ramp to the safe value passes through other values, which an interlock would block. So
+        // each step is judged by the target.
         let value = request.target().clone();
         let rules: WriteGuard = Box::new(move || {
             rules.check_owner()?;
@@ -124,6 +126,8 @@ impl BusShared {
         let permit = self.options.lease_permit(Arc::clone(&self.clock));
         // The table at the top of this file lists these cases.
         Arc::new(match request.step {
+            // Such an action may run for longer than its deadline, which only limits when it
+            // starts.
             Some(ActionStep::Start(_)) if own_timeout.is_some() => permit
                 .for_each_send(Some(rules), None)
                 .for_start(None, deadline),
