@@ -60,6 +60,7 @@ impl AlarmLimit {
                     Severity::of(alarm.priority),
                 ))
             });
+
         limits.min_by(|a, b| {
             if matches!(self, Self::HiHi | Self::High) {
                 a.0.total_cmp(&b.0)
@@ -101,17 +102,21 @@ impl Meta {
             (None, integer) if integer.is_integer() && tag.is_unscaled() => Kind::Integer(integer),
             (None, _) => Kind::Real,
         };
+
         let range = tag.limits.or(tag.valid);
         let display = tag
             .display
             .min
             .or(range.map(|range| range.min))
             .zip(tag.display.max.or(range.map(|range| range.max)));
+
         let precision = tag
             .display
             .digits
+            // One of the digits stands before the decimal point.
             .map(|digits| digits.saturating_sub(1))
             .or(tag.display.decimals);
+
         Self {
             kind,
             description: if tag.description.is_empty() {
@@ -201,11 +206,13 @@ impl Meta {
                 Value::Text(value.to_string())
             };
         }
+
         let value = match &value {
             Value::Text(text) => self.parse(text.trim()).unwrap_or(value),
             Value::Bool(flag) => Value::I64((*flag).into()),
             _ => value,
         };
+
         match value.as_f64() {
             Some(number) if self.kind == Kind::Bool && (number == 0.0 || number == 1.0) => {
                 Value::Bool(number == 1.0)
@@ -219,11 +226,13 @@ impl Meta {
             .into_iter()
             .filter(|_| self.kind == Kind::Bool);
         let is_text = |state: &str| state.eq_ignore_ascii_case(text);
+
         let state = self
             .states
             .iter()
             .position(|state| is_text(state))
             .or_else(|| flags.clone().position(is_text));
+
         state
             .map(|code| Value::U64(code as u64))
             .or_else(|| parse_number(text))
@@ -253,12 +262,14 @@ fn states(tag: &TagSpec) -> Vec<String> {
             .unwrap_or_else(|| ["false".into(), "true".into()])
             .into();
     }
+
     let labels = &tag.labels.0;
     let last = labels.keys().last().filter(|_| {
         labels
             .keys()
             .all(|code| (0..PVA_CHOICES_MAX).contains(code))
     });
+
     (0..last.map_or(0, |last| last + 1))
         .map(|code| {
             labels

@@ -45,6 +45,7 @@ pub fn parse(name: &str, exists: impl Fn(&TagPath, Role) -> bool) -> Option<PvNa
     let find = |record: &str, field, is_long_text| {
         let mut parts = record.splitn(4, ':');
         let tag = TagPath::parse(&[parts.next()?, parts.next()?, parts.next()?].join("/")).ok()?;
+
         let role = match parts.next() {
             None => Role::Reading,
             Some("SP") => Role::Setpoint,
@@ -52,6 +53,7 @@ pub fn parse(name: &str, exists: impl Fn(&TagPath, Role) -> bool) -> Option<PvNa
             Some("STOP") => Role::Stop,
             Some(_) => return None,
         };
+
         exists(&tag, role).then_some(PvName {
             tag,
             role,
@@ -59,6 +61,7 @@ pub fn parse(name: &str, exists: impl Fn(&TagPath, Role) -> bool) -> Option<PvNa
             is_long_text,
         })
     };
+
     find(name, Field::Value, false).or_else(|| {
         let (record, field_name) = name.rsplit_once('.')?;
         let field = match field_name.strip_suffix('$').unwrap_or(field_name) {
@@ -75,6 +78,7 @@ pub fn parse(name: &str, exists: impl Fn(&TagPath, Role) -> bool) -> Option<PvNa
             "LOLO" => Field::Limit(AlarmLimit::LoLo),
             _ => return None,
         };
+
         find(record, field, field_name.ends_with('$'))
     })
 }

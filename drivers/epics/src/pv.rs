@@ -80,6 +80,7 @@ impl Alarm {
             ) => Status::Comm,
             _ => Status::Read,
         };
+
         Self::invalid(
             status,
             if explanation.is_empty() {
@@ -119,6 +120,7 @@ impl Elements {
                 .iter()
                 .rev()
                 .fold(0, |bits, byte| bits << 8 | u64::from(*byte));
+
             let unused_bits = 64 - 8 * bytes.len();
             match self.element {
                 ElementType::F32 => Value::F64(f32::from_bits(bits as u32).into()),
@@ -206,7 +208,9 @@ impl Pv {
             snapshot: old,
             changed_in,
         } = &mut *self.state.lock();
+
         let has_new_properties = !Arc::ptr_eq(&old.meta, &new.meta) && old.meta != new.meta;
+        // An overflow also closes the PV, because monitors compare versions by their order.
         let Some(version) = self
             .version
             .load(Ordering::Acquire)
@@ -216,6 +220,8 @@ impl Pv {
             self.close();
             return true;
         };
+
+        // NaN differs from itself, so each further NaN would count as a change.
         let stays_nan = [&old.data, &new.data]
             .iter()
             .all(|data| matches!(data, Data::Scalar(Value::F64(number)) if number.is_nan()));
@@ -224,10 +230,12 @@ impl Pv {
             old.alarm != new.alarm,
             has_new_properties,
         ];
+
         let has_changed = changes.contains(&true);
         new.time = new
             .time
             .max(Timestamp(old.time.0.saturating_add(has_changed.into())));
+
         *old = new;
         if has_changed {
             changed_in
@@ -237,6 +245,7 @@ impl Pv {
                 .for_each(|(changed_in, _)| *changed_in = version);
             self.version.store(version, Ordering::Release);
         }
+
         has_changed
     }
 
@@ -259,9 +268,12 @@ impl Pv {
         if self.version.load(Ordering::Acquire) == *seen {
             return None;
         }
+
         let state = self.state.lock();
         let [value, alarm, properties] = state.changed_in.map(|version| version > *seen);
+        // The version is read again under the lock, so that it belongs to this snapshot.
         *seen = self.version.load(Ordering::Acquire);
+
         Some((
             Changes {
                 value,

@@ -125,6 +125,7 @@ impl<T> Requests<T> {
         mut post: impl FnMut(u32, &mut T, &mut Vec<u8>),
     ) -> bool {
         use std::ops::Bound::{Excluded, Included, Unbounded};
+
         for range in [
             (Included(self.resume_at), Unbounded),
             (Unbounded, Excluded(self.resume_at)),
@@ -137,6 +138,7 @@ impl<T> Requests<T> {
                 post(key.1, entry, out);
             }
         }
+
         true
     }
 
@@ -185,8 +187,10 @@ impl Channels {
             .last_id
             .checked_add(1)
             .filter(|_| self.entries.len() < CHANNELS_MAX)?;
+
         let pv = backend.open(name)?;
         self.last_id = id;
+
         Some((
             id,
             self.entries.entry(id).or_insert(Channel {

@@ -73,12 +73,14 @@ impl Native {
     pub(super) fn of(meta: &Meta) -> (Self, u32) {
         match meta.kind {
             _ if meta.is_ca_enum() => (Self::Enum, 1),
+            // A LONG has 32 bits and a sign, so it cannot hold these integers.
             Kind::Integer(ValueType::U32 | ValueType::I64 | ValueType::U64) | Kind::Real => {
                 (Self::Double, 1)
             }
             Kind::Integer(_) | Kind::Bool => (Self::Long, 1),
             Kind::Text => (Self::String, 1),
             Kind::LongText(count) | Kind::Array(ElementType::U8, count) => (Self::Char, count),
+            // A CHAR has no sign, and a SHORT has one. So I8 and U16 need the next wider type.
             Kind::Array(ElementType::I8 | ElementType::I16, count) => (Self::Short, count),
             Kind::Array(ElementType::U16 | ElementType::I32, count) => (Self::Long, count),
             Kind::Array(ElementType::F32, count) => (Self::Float, count),
@@ -132,6 +134,7 @@ impl Dbr {
                 native: Native::String,
             });
         }
+
         let form = *[
             Form::Plain,
             Form::Status,
@@ -140,6 +143,7 @@ impl Dbr {
             Form::Control,
         ]
         .get(usize::from(number / 7))?;
+
         Some(Self {
             form,
             native: Native::ALL[usize::from(number % 7)],
@@ -180,9 +184,11 @@ impl Dbr {
         out: &mut Vec<u8>,
     ) -> Result<(), u32> {
         let Snapshot { meta, data, .. } = snapshot;
+
         let available = match data {
             _ if self.form == Form::ClassName => 1,
             Data::Scalar(Value::Text(text)) if matches!(meta.kind, Kind::LongText(_)) => {
+                // The terminator counts as an element.
                 (text.len() + 1).min(Native::of(meta).1 as usize)
             }
             Data::Scalar(_) => 1,
@@ -193,10 +199,14 @@ impl Dbr {
         } else {
             header.count as usize
         };
+
+        // A DBR structure includes its first element, so an empty array has room for one.
         let length = self.value_offset() + count.max(1) * self.native.size();
         if length > VALUE_BYTES_MAX {
             return Err(status::TOO_LARGE);
         }
+
+        // Parsing can fail, so it comes before the first byte is appended.
         let parsed = match data {
             Data::Scalar(Value::Text(text))
                 if meta.kind == Kind::Text && self.native != Native::String =>
@@ -209,6 +219,7 @@ impl Dbr {
             }
             _ => None,
         };
+
         Header {
             count: count as u32,
             ..header
@@ -217,10 +228,12 @@ impl Dbr {
             let start = out.len();
             self.put_prefix(snapshot, out);
             out.resize(start + self.value_offset(), 0);
+
             match data {
                 _ if self.form == Form::ClassName => put_text(RECORD_TYPE, STRING_BYTES, out),
                 Data::Scalar(Value::Text(text)) if matches!(meta.kind, Kind::LongText(_)) => {
                     text.bytes()
+                        // The last element stays zero, as the terminator.
                         .take(count.min(available - 1))
                         .for_each(|byte| self.native.put_number(byte.into(), out));
                 }
@@ -231,6 +244,7 @@ impl Dbr {
                     .for_each(|value| self.put_scalar(&value, meta, out)),
             }
         });
+
         Ok(())
     }
 
@@ -250,9 +264,11 @@ impl Dbr {
         } else {
             value.as_f64().unwrap_or_default()
         };
+
         if self.native != Native::String {
             return self.native.put_number(number, out);
         }
+
         let text = match (
             value,
             meta.states
@@ -263,6 +279,7 @@ impl Dbr {
             (Value::F64(_), None) => format_number(number, Some(meta)),
             (other, None) => other.to_string(),
         };
+
         put_text(&text, STRING_BYTES, out);
     }
 
@@ -273,9 +290,12 @@ impl Dbr {
         } = snapshot;
         let put_short =
             |number: u16, out: &mut Vec<u8>| out.extend_from_slice(&number.to_be_bytes());
+
         if matches!(self.form, Form::Plain | Form::ClassName) {
             return;
         }
+
+        // A client must not take a rounded or clamped number for a valid reading.
         let is_distorted = alarm.severity != Severity::Invalid && is_distorted(snapshot);
         let (status, severity) = if is_distorted {
             (Status::Read, Severity::Invalid)
@@ -284,6 +304,7 @@ impl Dbr {
         };
         put_short(status as u16, out);
         put_short(severity as u16, out);
+
         match (self.form, self.native) {
             (Form::Time, _) => {
                 let seconds = u32::try_from(time.0 / 1_000_000_000 - EPOCH_S).unwrap_or_default();
@@ -298,6 +319,7 @@ impl Dbr {
                 } else {
                     &[]
                 };
+
                 put_short(states.len() as u16, out);
                 states
                     .iter()
@@ -306,9 +328,11 @@ impl Dbr {
             (form, native) => {
                 if matches!(native, Native::Float | Native::Double) {
                     put_short(meta.precision as u16, out);
+                    // `db_access.h` has two bytes of padding after the precision.
                     put_short(0, out);
                 }
                 put_text(&meta.unit, UNIT_BYTES, out);
+
                 let pair = |limits: Option<Limits>| {
                     limits.map_or([0.0; 2], |limits| [limits.max, limits.min])
                 };
@@ -316,6 +340,7 @@ impl Dbr {
                     .into_iter()
                     .filter(|_| form == Form::Control);
                 let alarms = AlarmLimit::ALL.map(|limit| meta.alarm_limit(limit).0);
+
                 pair(meta.display)
                     .into_iter()
                     .chain(alarms)
@@ -333,6 +358,7 @@ fn is_distorted(Snapshot { meta, data, .. }: &Snapshot) -> bool {
         Data::Scalar(Value::U64(number)) => i128::from(*number),
         _ => return false,
     };
+
     if meta.is_ca_enum() {
         u16::try_from(number).is_err()
     } else {
@@ -375,7 +401,9 @@ impl<'b> Received<'b> {
     pub fn parse(header: Header, payload: &'b [u8]) -> Option<Self> {
         let dbr = Dbr::from_number(header.data_type)?;
         let (prefix, rest) = payload.split_at_checked(dbr.value_offset())?;
+
         let length = (header.count as usize).checked_mul(dbr.native.size())?;
+        // libca sends a single STRING only up to its terminator.
         let is_cut_string = dbr.native == Native::String && header.count == 1;
         Some(Self {
             dbr,
@@ -421,6 +449,7 @@ impl<'b> Received<'b> {
         if self.dbr.form != Form::Control || native == Native::String {
             return Meta::default();
         }
+
         if native == Native::Enum {
             let states = self.prefix[6..]
                 .chunks(STATE_BYTES)
@@ -430,6 +459,7 @@ impl<'b> Received<'b> {
                 ..Meta::default()
             };
         }
+
         let has_precision = matches!(native, Native::Float | Native::Double);
         let (unit, limits) = self.prefix[if has_precision { 8 } else { 4 }..].split_at(UNIT_BYTES);
         let limit = |index: usize| {
@@ -445,15 +475,18 @@ impl<'b> Received<'b> {
             })
             .filter(|limits| limits.min < limits.max)
         };
+
         let precision = if has_precision {
             self.short(4).into()
         } else {
             0
         };
+
         Meta {
             unit: text(unit),
             precision,
             display: range(0),
+            // The two display limits and the four alarm limits come first.
             control: range(6),
             ..Meta::default()
         }

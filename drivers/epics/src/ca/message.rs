@@ -112,9 +112,11 @@ impl Header {
                 .filter(|count| *count != EXTENDED),
         );
         let (size, count) = short.unwrap_or((EXTENDED, 0));
+
         [self.command, size, self.data_type, count]
             .iter()
             .for_each(|field| out.extend_from_slice(&field.to_be_bytes()));
+
         let words = [
             self.first,
             self.second,
@@ -124,6 +126,7 @@ impl Header {
         words[..if short.is_some() { 2 } else { 4 }]
             .iter()
             .for_each(|field| out.extend_from_slice(&field.to_be_bytes()));
+
         let end = out.len() + padded;
         payload(out);
         out.resize(end, 0);
@@ -135,11 +138,13 @@ impl Header {
         let fixed: &[u8; HEADER_BYTES] = bytes.first_chunk()?;
         let short = |at: usize| u16::from_be_bytes([fixed[at], fixed[at + 1]]);
         let long = |at: usize| Some(u32::from_be_bytes(*bytes.get(at..)?.first_chunk()?));
+
         let (length, size, count) = if short(2) == EXTENDED {
             (HEADER_BYTES + 8, long(16)?, long(20)?)
         } else {
             (HEADER_BYTES, short(2).into(), short(6).into())
         };
+
         Some((
             Self {
                 command: short(0),
@@ -172,9 +177,11 @@ impl<'b> Message<'b> {
         let Some((header, start, size)) = Header::parse(bytes) else {
             return Ok(None);
         };
+
         if size > payload_max {
             return Err(Malformed("a message is too large"));
         }
+
         Ok(bytes.get(start..start + size).map(|payload| Self {
             header,
             payload,

@@ -16,12 +16,14 @@ pub fn requests<'n>(names: impl Iterator<Item = (u32, &'n str)>) -> Vec<Vec<u8>>
     let mut datagrams: Vec<Vec<u8>> = vec![];
     for (id, name) in names {
         let length = HEADER_BYTES + (name.len() + 1).next_multiple_of(8);
+
         let mut datagram = datagrams
             .pop_if(|last| last.len() + length <= DATAGRAM_BYTES_MAX)
             .unwrap_or_default();
         if datagram.is_empty() {
             Header::version().put(&mut datagram);
         }
+
         Header {
             data_type: NO_NEGATIVE_REPLY,
             count: MINOR_VERSION.into(),
@@ -30,6 +32,7 @@ pub fn requests<'n>(names: impl Iterator<Item = (u32, &'n str)>) -> Vec<Vec<u8>>
         .put_text(name, &mut datagram);
         datagrams.push(datagram);
     }
+
     datagrams
 }
 
@@ -53,6 +56,7 @@ pub fn found(datagram: &[u8], sender: Ipv4Addr) -> impl Iterator<Item = (u32, So
 /// is the server's TCP port.
 pub fn answer(datagram: &[u8], port: u16, backend: &mut dyn Backend) -> Option<Vec<u8>> {
     let mut reply = vec![];
+
     // The version message carries a sequence number, from which the client estimates the round
     // trip.
     let version = Message::all(datagram)
@@ -63,6 +67,7 @@ pub fn answer(datagram: &[u8], port: u16, backend: &mut dyn Backend) -> Option<V
         ..version.unwrap_or_default()
     }
     .put(&mut reply);
+
     let empty = reply.len();
     for search in Message::all(datagram).filter(|message| message.header.command == command::SEARCH)
     {
@@ -72,6 +77,7 @@ pub fn answer(datagram: &[u8], port: u16, backend: &mut dyn Backend) -> Option<V
             });
         }
     }
+
     (reply.len() > empty).then_some(reply)
 }
 

@@ -63,7 +63,9 @@ impl CaSession {
         let Some((id, channel)) = self.channels.open(client_id, name, backend) else {
             return Header::new(command::CREATE_CHANNEL_FAILED, client_id, 0).put(out);
         };
+
         put_rights(channel, out);
+
         let (native, count) = Native::of(&channel.pv.snapshot().meta);
         Header {
             data_type: native as u16,
@@ -80,6 +82,7 @@ impl CaSession {
             .entries
             .get(&request.first)
             .ok_or((status::BAD_CHANNEL, "the channel is not connected"))?;
+
         // libca aborts its program at ECA_BADTYPE. These two statuses are only warnings.
         let failed = if matches!(request.command, command::WRITE | command::WRITE_NOTIFY) {
             status::PUT_FAILED
@@ -88,9 +91,11 @@ impl CaSession {
         };
         let dbr = Dbr::from_number(request.data_type)
             .ok_or((failed, "only the DBR types 0 to 34, 37 and 38 are served"))?;
+
         if request.count > Native::of(&channel.pv.snapshot().meta).1 {
             return Err((status::BAD_COUNT, "the PV has fewer elements"));
         }
+
         Ok((Arc::clone(&channel.pv), dbr))
     }
 
@@ -102,6 +107,7 @@ impl CaSession {
     ) -> Result<(), Refusal> {
         let (pv, dbr) = self.target(request)?;
         backend.refresh(&pv);
+
         let response = dbr.put_response(
             Header {
                 first: status::NORMAL,
@@ -120,9 +126,11 @@ impl CaSession {
             .get(MASK_OFFSET..)
             .and_then(<[u8]>::first_chunk)
             .map(|bytes| u16::from_be_bytes(*bytes));
+
         let mask = mask
             .filter(|_| self.monitors.entries.len() < CHANNELS_MAX)
             .ok_or((status::ADD_FAILED, "no mask, or too many monitors"))?;
+
         let Header {
             count,
             first,
@@ -136,9 +144,12 @@ impl CaSession {
             mask,
             seen: 0,
         };
+
+        // During a pause, the first update waits. It is sent later, because `seen` is still 0.
         if !self.are_events_off {
             monitor.post(second, out);
         }
+
         self.monitors.entries.insert((first, second), monitor);
         Ok(())
     }
@@ -152,10 +163,12 @@ impl CaSession {
             second,
         } = request.header;
         let (pv, dbr) = self.target(request.header)?;
+
         let received =
             Received::parse(request.header, request.payload).filter(|_| dbr.form == Form::Plain);
         let received =
             received.ok_or((status::PUT_FAILED, "a put takes a value of a plain type"))?;
+
         let value = match pv.snapshot().meta.kind {
             Kind::LongText(_) if dbr.native == Native::Char => Value::Text(text(received.elements)),
             _ => received
@@ -164,6 +177,7 @@ impl CaSession {
                 .filter(|_| count == 1)
                 .ok_or((status::BAD_COUNT, "a put takes one value"))?,
         };
+
         let ticket = Ticket {
             channel: first,
             request: second,
@@ -179,6 +193,7 @@ impl CaSession {
     }
 
     fn refuse(&self, request: Header, status: u32, reason: &str, out: &mut Vec<u8>) {
+        // The client waits for the response to this request, which has a field for the status.
         if request.command == command::WRITE_NOTIFY {
             return Header {
                 first: status,
@@ -186,16 +201,20 @@ impl CaSession {
             }
             .put(out);
         }
+
         let client_id = self
             .channels
             .entries
             .get(&request.first)
             .map_or(u32::MAX, |channel| channel.client_id);
+
         let reason = &reason[..reason.floor_char_boundary(ERROR_BYTES_MAX)];
         Header::new(command::ERROR, client_id, status).put_with(
             HEADER_BYTES + reason.len() + 1,
             out,
             |out| {
+                // A larger count would need the extended header, and the payload has no room for
+                // it.
                 Header {
                     count: request.count.min(0xFFFE),
                     ..request
@@ -213,11 +232,14 @@ impl Monitor {
         let Some((changes, snapshot)) = self.pv.changes_since(&mut self.seen) else {
             return;
         };
+
         let events = [
             (changes.value, mask::VALUE | mask::ARCHIVE),
             (changes.alarm, mask::ALARM),
             (changes.properties, mask::PROPERTY),
         ];
+
+        // The protocol sends the current value to a new monitor, whatever its mask is.
         if is_first
             || events
                 .iter()
@@ -264,6 +286,7 @@ impl Session for CaSession {
         let Some(message) = Message::parse(input, REQUEST_BYTES_MAX)? else {
             return Ok(0);
         };
+
         let header = message.header;
         let mut outcome = Ok(());
         match header.command {
@@ -297,6 +320,7 @@ impl Session for CaSession {
                     .remove(&(header.first, header.second))
                     .is_some()
                 {
+                    // The protocol confirms the end of a monitor with an update without a payload.
                     Header {
                         command: command::EVENT_ADD,
                         ..header
@@ -312,9 +336,11 @@ impl Session for CaSession {
             command::WRITE | command::WRITE_NOTIFY => outcome = self.write(message, backend),
             _ => return Err(Malformed("a message has an unknown command")),
         }
+
         if let Err((status, reason)) = outcome {
             self.refuse(header, status, reason, out);
         }
+
         Ok(message.length)
     }
 
@@ -334,6 +360,7 @@ impl Session for CaSession {
             } else if std::mem::replace(&mut channel.rights, rights) != rights {
                 put_rights(channel, out);
             }
+
             rights != Rights::None
         });
     }
@@ -351,8 +378,10 @@ impl Session for CaSession {
             first: channel,
             second: request,
         };
+
         match outcome {
             _ if !self.channels.entries.contains_key(&channel) => {}
+            // The protocol has no response to a plain write that succeeds.
             Ok(()) if command == command::WRITE => {}
             Ok(()) => Header {
                 first: status::NORMAL,

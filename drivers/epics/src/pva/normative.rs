@@ -168,6 +168,7 @@ fn put_structure(id: &str, fields: &[(&str, Type)], out: &mut Vec<u8>) {
     out.push(STRUCTURE);
     put_text(id, out);
     put_size(fields.len(), out);
+
     for (name, field) in fields {
         put_text(name, out);
         match field {
@@ -204,6 +205,7 @@ pub(super) fn put_type(meta: &Meta, out: &mut Vec<u8>) {
             ],
         ),
     };
+
     put_structure(id, &FIELDS.into_iter().zip(types).collect::<Vec<_>>(), out);
 }
 
@@ -221,6 +223,7 @@ pub(super) fn put_fields(
         alarm,
         time,
     } = snapshot;
+
     let is_enum = meta.is_pva_enum();
     let [value, alarm_field, time_field, display, control, limits] = selection.0;
     let parts = [
@@ -232,6 +235,7 @@ pub(super) fn put_fields(
         control && changes.properties && !is_enum,
         limits && changes.properties && !is_enum,
     ];
+
     // Only the bits of leaves are set, because some clients look for the names of changed leaves.
     let bits: [u64; 7] = if is_enum {
         [1 << 2, 1 << 3, 7 << 5, 7 << 9, 1 << 13, 0, 0]
@@ -246,6 +250,7 @@ pub(super) fn put_fields(
             1_023 << 24,
         ]
     };
+
     put_bits(
         parts
             .iter()
@@ -255,6 +260,7 @@ pub(super) fn put_fields(
             .sum(),
         out,
     );
+
     let [
         has_value,
         has_choices,
@@ -264,29 +270,34 @@ pub(super) fn put_fields(
         has_control,
         has_limits,
     ] = parts;
+
     let put_range = |limits: Option<Limits>, out: &mut Vec<u8>| {
         limits
             .map_or([0.0; 2], |limits| [limits.min, limits.max])
             .iter()
             .for_each(|limit| out.extend_from_slice(&limit.to_le_bytes()));
     };
+
     if has_value {
         put_value(data, value_code(meta), out);
     }
     if has_choices {
         put_texts(&meta.states, out);
     }
+
     if has_alarm {
         put_u32(alarm.severity as u32, out);
         put_u32(alarm_status(alarm.status), out);
         put_text(&alarm.message, out);
     }
+
     if has_time {
         out.extend_from_slice(&time.0.div_euclid(1_000_000_000).to_le_bytes());
         [time.0.rem_euclid(1_000_000_000) as u32, 0]
             .into_iter()
             .for_each(|number| put_u32(number, out));
     }
+
     if has_display && is_enum {
         put_text(&meta.description, out);
     } else if has_display {
@@ -304,10 +315,12 @@ pub(super) fn put_fields(
         );
         put_texts(&FORMS, out);
     }
+
     if has_control {
         put_range(meta.control, out);
         out.extend_from_slice(&0_f64.to_le_bytes());
     }
+
     if has_limits {
         put_alarm_limits(meta, out);
     }
@@ -316,6 +329,8 @@ pub(super) fn put_fields(
 fn put_alarm_limits(meta: &Meta, out: &mut Vec<u8>) {
     let limits = AlarmLimit::ALL.map(|limit| meta.alarm_limit(limit));
     out.push(meta.alarm_limits.iter().any(Option::is_some).into());
+
+    // `valueAlarm` lists the limits from the lowest up, which is the reverse of Channel Access.
     limits
         .iter()
         .rev()
@@ -324,6 +339,7 @@ fn put_alarm_limits(meta: &Meta, out: &mut Vec<u8>) {
         .iter()
         .rev()
         .for_each(|(_, severity)| put_u32(*severity as u32, out));
+
     out.extend_from_slice(&0_f64.to_le_bytes());
 }
 
@@ -369,6 +385,7 @@ fn put_value(data: &Data, code: u8, out: &mut Vec<u8>) {
 /// Reads the value of a put, or returns `None` if the put has none. It is the first field, so the
 /// others need not be decoded.
 pub(super) fn read_put(meta: &Meta, reader: &mut Reader<'_>) -> Result<Option<Value>, Malformed> {
+    // The value is also present if the bit of a structure that contains it is set.
     let value_bits = if meta.is_pva_enum() { 0b111 } else { 0b11 };
     let has_value = reader.bits()? & value_bits != 0 && !matches!(meta.kind, Kind::Array(..));
     has_value

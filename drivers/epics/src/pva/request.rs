@@ -71,6 +71,7 @@ impl TypeCache {
     /// Reads a type and its value.
     pub(super) fn read(&mut self, reader: &mut Reader<'_>) -> Result<Options, Malformed> {
         let leaves = self.read_type(reader, 0, &mut 0)?;
+
         let read = |(path, code): (_, Option<u8>)| {
             Ok((
                 path,
@@ -95,17 +96,21 @@ impl TypeCache {
         if depth > DEPTH_MAX || *fields > FIELDS_MAX {
             return Err(too_complex);
         }
+
         match reader.u8()? {
             NULL => Ok(vec![]),
             DEFINITION => {
                 let key = reader.u16()?;
                 let leaves = self.read_type(reader, depth + 1, fields)?;
+
                 self.fields += size(&leaves);
+                // A client may define a key again. The old type then stops counting.
                 self.fields -= self
                     .types
                     .insert(key, leaves.clone())
                     .as_ref()
                     .map_or(0, size);
+
                 if self.fields > DEFINED_FIELDS_MAX {
                     Err(Malformed("a client has defined too many types"))
                 } else {
@@ -117,6 +122,7 @@ impl TypeCache {
                     .types
                     .get(&reader.u16()?)
                     .ok_or(Malformed("a request refers to an undefined type"))?;
+
                 *fields += size(leaves);
                 if *fields > FIELDS_MAX {
                     Err(too_complex)
@@ -126,6 +132,7 @@ impl TypeCache {
             }
             STRUCTURE => {
                 reader.text()?;
+
                 let mut leaves = vec![];
                 for _ in 0..reader.size()? {
                     let name: Arc<str> = Some(reader.text()?)
@@ -139,6 +146,7 @@ impl TypeCache {
                             .map(|(path, code)| ([&[Arc::clone(&name)], &path[..]].concat(), code)),
                     );
                 }
+
                 Ok(if leaves.is_empty() {
                     vec![(vec![], None)]
                 } else {

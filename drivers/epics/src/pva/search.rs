@@ -20,6 +20,7 @@ pub fn answer(
     let mut responses = vec![];
     while let Ok(Some(message)) = Message::parse(datagram) {
         datagram = &datagram[message.length..];
+
         let mut out = vec![];
         if message.command == command::SEARCH
             && let Ok(client_port) = respond(message.payload, guid, port, backend, &mut out)
@@ -28,6 +29,7 @@ pub fn answer(
             responses.push((client_port, out));
         }
     }
+
     responses
 }
 
@@ -45,16 +47,19 @@ pub(super) fn respond(
     // Three reserved bytes, and the address for the response.
     search.take(3 + 16)?;
     let client_port = search.u16()?;
+
     let mut speaks_tcp = false;
     for _ in 0..search.size()? {
         speaks_tcp |= search.text()? == PROTOCOL;
     }
+
     let mut found = vec![];
     for _ in 0..search.u16()? {
         let id = search.u32()?;
         let name = search.text()?;
         found.extend((speaks_tcp && backend.answers(name)).then_some(id));
     }
+
     if !found.is_empty() || flags & RESPONSE_REQUIRED != 0 {
         put_message(command::SEARCH_RESPONSE, out, |out| {
             out.extend_from_slice(&guid);
@@ -65,6 +70,7 @@ pub(super) fn respond(
             found.iter().for_each(|id| put_u32(*id, out));
         });
     }
+
     Ok(client_port)
 }
 

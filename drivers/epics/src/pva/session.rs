@@ -84,11 +84,13 @@ impl PvaSession {
                 // The client's buffer size, cache size and priority.
                 request.take(8)?;
                 request.text()?;
+
                 if !request.bytes.is_empty()
                     && let Some(Value::Text(user)) = self.types.read(&mut request)?.get(&["user"])
                 {
                     backend.claim_user(user);
                 }
+
                 put_message(command::VALIDATED, out, |out| out.push(NULL));
             }
             command::ECHO => put_message(command, out, |out| out.extend_from_slice(request.bytes)),
@@ -102,6 +104,7 @@ impl PvaSession {
                         .channels
                         .open(client_id, request.text()?, backend)
                         .map(|(id, _)| id);
+
                     put_message(command, out, |out| {
                         [client_id, id.unwrap_or(u32::MAX)]
                             .into_iter()
@@ -132,6 +135,7 @@ impl PvaSession {
             command::GET_FIELD => {
                 let channel = self.channels.entries.get(&request.u32()?);
                 let id = request.u32()?;
+
                 put_message(command, out, |out| {
                     put_u32(id, out);
                     put_status(channel.map(drop).ok_or("the channel is not connected"), out);
@@ -149,11 +153,13 @@ impl PvaSession {
             | command::RPC => {
                 let key = (request.u32()?, request.u32()?);
                 let subcommand = request.u8()?;
+
                 let response = Response {
                     command,
                     id: key.1,
                     subcommand,
                 };
+
                 if subcommand & INIT == 0 {
                     self.execute(key, response, request, backend, out)?;
                 } else {
@@ -163,6 +169,7 @@ impl PvaSession {
             command::ORIGIN_TAG => {}
             _ => return Err(Malformed("a message has an unknown command")),
         }
+
         Ok(())
     }
 
@@ -193,10 +200,14 @@ impl PvaSession {
             subcommand: INIT,
             ..response
         };
+
+        // The options are read even for a refusal, because they may define a type that a later
+        // request refers to.
         let options = self.types.read(&mut request)?;
         let window = (command == command::MONITOR && subcommand & ACKNOWLEDGE != 0)
             .then(|| request.u32())
             .transpose()?;
+
         let refusal = match (self.channels.entries.get(&key.0), Selection::of(&options)) {
             _ if ![command::GET, command::PUT, command::MONITOR].contains(&command) => {
                 "only get, put and monitor are served"
@@ -209,6 +220,7 @@ impl PvaSession {
             (Some(channel), Some(selection)) => {
                 let pv = Arc::clone(&channel.pv);
                 let waits = options.is_set("block");
+
                 response.put(Ok(()), out, |out| put_type(&pv.snapshot().meta, out));
                 self.operations.entries.insert(
                     key,
@@ -226,6 +238,7 @@ impl PvaSession {
                 return Ok(());
             }
         };
+
         response.put(Err(refusal), out, |_| {});
         Ok(())
     }
@@ -243,6 +256,7 @@ impl PvaSession {
             id,
             subcommand,
         } = response;
+
         // The channel may have been disconnected while the request was on its way. The client has
         // been told of that.
         let Some(operation) = self
@@ -253,6 +267,7 @@ impl PvaSession {
         else {
             return Ok(());
         };
+
         if command == command::MONITOR {
             operation.steer_monitor(subcommand, &mut request)?;
             operation.post(id, out);
@@ -273,6 +288,7 @@ impl PvaSession {
         } else if let Some(value) = read_put(&operation.pv.snapshot().meta, &mut request)? {
             operation.is_running = true;
             operation.puts = operation.puts.wrapping_add(1);
+
             let ticket = Ticket {
                 channel: key.0,
                 request: id,
@@ -284,6 +300,7 @@ impl PvaSession {
                 value,
                 waits: operation.waits,
             });
+            // The response and a requested DESTROY wait for `complete`.
             return Ok(());
         } else {
             response.put(
@@ -292,6 +309,7 @@ impl PvaSession {
                 |_| {},
             );
         }
+
         if subcommand & DESTROY != 0 {
             self.operations.entries.remove(&key);
         }
@@ -324,14 +342,18 @@ impl Operation {
             let granted = request.u32()?;
             self.window = self.window.map(|window| window.saturating_add(granted));
         }
+
         if subcommand & START_OR_STOP != 0 {
             self.is_running = subcommand & GET != 0;
+            // A monitor that starts again must send all its fields, as a new one does.
             self.seen = 0;
         }
+
         Ok(())
     }
 
     fn post(&mut self, id: u32, out: &mut Vec<u8>) {
+        // Without room in the window, `seen` stays as it is. The next update then has all changes.
         if self.command != command::MONITOR || !self.is_running || self.window == Some(0) {
             return;
         }
@@ -342,6 +364,7 @@ impl Operation {
         else {
             return;
         };
+
         self.window = self.window.map(|window| window - 1);
         put_message(command::MONITOR, out, |out| {
             put_u32(id, out);
@@ -379,6 +402,7 @@ impl Session for PvaSession {
         else {
             return Ok(0);
         };
+
         if let Some(number) = control {
             if command == control::ECHO_REQUEST {
                 put_control(control::ECHO_RESPONSE, number, out);
@@ -402,6 +426,7 @@ impl Session for PvaSession {
                 )?;
             }
         }
+
         Ok(length)
     }
 
@@ -416,6 +441,7 @@ impl Session for PvaSession {
             .entries
             .iter()
             .filter(|(_, channel)| channel.current_rights(backend) == Rights::None);
+
         for id in ended.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.destroy_channel(id, out);
         }
@@ -427,6 +453,7 @@ impl Session for PvaSession {
             request,
             echo: [subcommand, number, _],
         } = ticket;
+
         let is_awaited = |operation: &&mut Operation| {
             operation.command == command::PUT && operation.is_running && operation.puts == number
         };
@@ -438,6 +465,7 @@ impl Session for PvaSession {
         else {
             return;
         };
+
         operation.is_running = false;
         let response = Response {
             command: command::PUT,
@@ -449,6 +477,7 @@ impl Session for PvaSession {
             out,
             |_| {},
         );
+
         if response.subcommand & DESTROY != 0 {
             self.operations.entries.remove(&(channel, request));
         }

@@ -68,14 +68,17 @@ impl<'b> Message<'b> {
         else {
             return Ok(None);
         };
+
         if magic != MAGIC {
             return Err(Malformed("a message does not start with the magic byte"));
         }
+
         let mut reader = Reader {
             bytes: rest,
             is_big_endian: flags & BIG_ENDIAN != 0,
         };
         let number = reader.u32()?;
+
         let (control, size) = if flags & CONTROL == 0 {
             (None, number as usize)
         } else {
@@ -84,6 +87,7 @@ impl<'b> Message<'b> {
         if size > REQUEST_BYTES_MAX {
             return Err(Malformed("a message is too large"));
         }
+
         let is_continued = matches!(flags & SEGMENT, 0x10 | 0x30);
         let message = |bytes| Self {
             command,
@@ -163,6 +167,8 @@ pub(super) fn put_message(command: u8, out: &mut Vec<u8>, body: impl FnOnce(&mut
     out.extend_from_slice(&[MAGIC, VERSION, FROM_SERVER, command, 0, 0, 0, 0]);
     let start = out.len();
     body(out);
+
+    // The size is known only after the payload has been appended.
     let size = (out.len() - start) as u32;
     out[start - 4..start].copy_from_slice(&size.to_le_bytes());
 }
@@ -206,6 +212,7 @@ pub(super) fn put_status(outcome: Result<(), &str>, out: &mut Vec<u8>) {
     let Err(message) = outcome else {
         return out.push(NULL);
     };
+
     out.push(STATUS_ERROR);
     put_text(message, out);
     // The stack trace is empty.
