@@ -108,6 +108,7 @@ pub(crate) fn check(node: &Node, scope: &dyn Scope) -> Result<Type, ExpressionEr
                 offset: node.offset,
                 kind: NodeKind::Tag(window.tag.clone()),
             };
+
             expect_number(&tag, scope).map(|unit| Type::Number(window.unit(unit)))
         }
         NodeKind::Table(x, table) => {
@@ -183,6 +184,7 @@ fn check_chain(
     scope: &dyn Scope,
 ) -> Result<Type, ExpressionError> {
     let mut unit = expect_number(first, scope)?;
+
     for (operator, operand) in rest {
         let right = expect_number(operand, scope)?;
         unit = match operator {
@@ -205,17 +207,22 @@ fn check_chain(
             )
         })?;
     }
+
     Ok(Type::Number(unit))
 }
 
 fn check_if(arguments: &[Node], scope: &dyn Scope) -> Result<Type, ExpressionError> {
+    // The parser has checked the number of arguments, so the `else` is never reached.
     let [condition, yes, no] = arguments else {
         return Ok(Type::Bool);
     };
+
     expect_bool(condition, scope)?;
+
     // `convert.rs` has given two numbers the same unit.
     let first = check(yes, scope)?;
     let second = check(no, scope)?;
+
     if first != second {
         return Err(ExpressionError::new(
             no.offset,
@@ -223,6 +230,7 @@ fn check_if(arguments: &[Node], scope: &dyn Scope) -> Result<Type, ExpressionErr
             msg!(give_both_results_same_type),
         ));
     }
+
     Ok(first)
 }
 
@@ -242,6 +250,7 @@ fn check_unitless(
             ));
         }
     }
+
     Ok(Type::Number(Unit::ANY))
 }
 
@@ -251,6 +260,7 @@ fn check_call(
     scope: &dyn Scope,
 ) -> Result<Type, ExpressionError> {
     let mut unit = Unit::ANY;
+
     for argument in arguments {
         let next = expect_number(argument, scope)?;
         if unit.is_any() {
@@ -260,6 +270,7 @@ fn check_call(
                 .map_err(mismatch_at(argument.offset))?;
         }
     }
+
     Ok(if function == Function::Between {
         Type::Bool
     } else {

@@ -33,6 +33,8 @@ pub(crate) fn insert(node: Node, scope: &dyn Scope) -> Result<Node, ExpressionEr
             tag,
             ..
         }) if scope.formula(tag).is_some() => match scope.tag(tag) {
+            // A computed temperature may be a difference, which must not be converted with an
+            // offset.
             Some(Type::Number(unit))
                 if unit.is_temperature() && weight_of(&node, scope) != Some(1.0) =>
             {
@@ -55,17 +57,20 @@ pub(crate) fn insert(node: Node, scope: &dyn Scope) -> Result<Node, ExpressionEr
             else {
                 return Ok(node);
             };
+
             converted(x, unit, weight_of(x, scope), Unit::ANY, scope)?.kind
         }
         NodeKind::Call(Function::If, arguments) => {
             let [condition, yes, no] = arguments.as_slice() else {
                 return Ok(node);
             };
+
             let (Type::Number(first), Type::Number(second)) =
                 (check(yes, scope)?, check(no, scope)?)
             else {
                 return Ok(node);
             };
+
             let unit = if first.is_any() { second } else { first };
             let weight = weight_of(&node, scope);
             let branch = |branch: &Node| converted(branch, &unit, weight, unit.clone(), scope);
@@ -89,6 +94,7 @@ pub(crate) fn insert(node: Node, scope: &dyn Scope) -> Result<Node, ExpressionEr
         }
         _ => return Ok(node),
     };
+
     Ok(Node { offset, kind })
 }
 
@@ -103,6 +109,7 @@ fn converted(
     let conversion = expect_number(node, scope)?
         .conversion_to(target, weight)
         .map_err(mismatch_at(node.offset))?;
+
     Ok(Node {
         offset: node.offset,
         kind: NodeKind::Convert(Box::new(node.clone()), conversion, result),
@@ -117,6 +124,7 @@ fn sum_in_one_unit(
 ) -> Result<NodeKind, ExpressionError> {
     let mut target = expect_number(first, scope)?;
     let mut operands = Vec::new();
+
     for (operator, operand) in rest {
         let unit = expect_number(operand, scope)?;
         let is_sum = matches!(operator, Operator::Add | Operator::Subtract);
@@ -135,10 +143,12 @@ fn sum_in_one_unit(
         } else {
             operands.push((*operator, operand.clone()));
         }
+
         if target.is_any() {
             target = unit;
         }
     }
+
     Ok(NodeKind::Chain(Box::new(first.clone()), operands))
 }
 
@@ -219,19 +229,24 @@ impl Analysis<'_> {
         if !matches!(self.scope.tag(tag), Some(Type::Number(unit)) if unit.is_temperature()) {
             return Weight::NoTemperature;
         }
+
         let Some(text) = self.scope.formula(tag) else {
+            // A measured temperature is an absolute one.
             return Weight::Known(1.0);
         };
+
         if self.inspected >= INSPECTED_MAX || self.depth >= CHAIN_MAX {
             return Weight::Unknown;
         }
         let Ok(root) = parse_with(text, FunctionSet::All, Rules::Level3) else {
             return Weight::Unknown;
         };
+
         self.inspected += 1;
         self.depth += 1;
         let weight = self.weight(&root);
         self.depth -= 1;
+
         // A plain number in a tag with a temperature unit, such as the result of a calibration, is
         // an absolute temperature.
         if weight == Weight::NoTemperature {
@@ -248,6 +263,7 @@ impl Analysis<'_> {
             .iter()
             .map(|alternative| self.weight(alternative))
             .collect();
+
         let mut known = weights
             .iter()
             .filter(|weight| matches!(weight, Weight::Known(_)));
@@ -271,6 +287,7 @@ impl Analysis<'_> {
                 None
             }
         };
+
         let mut weight = self.weight(first);
         let mut left_constant = constant(first);
         for (operator, operand) in rest {
@@ -287,6 +304,7 @@ impl Analysis<'_> {
             };
             left_constant = None;
         }
+
         weight
     }
 }

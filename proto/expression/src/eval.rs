@@ -219,7 +219,10 @@ fn eval_tag(tag: &TagPath, input: Option<Input>) -> Outcome {
     let Some(input) = input else {
         return Err(config_error(format!("there is no tag {tag}")));
     };
+
     match input.quality {
+        // A reading outside its valid range is still current, so it is usable. The result inherits
+        // its quality.
         Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange) => {}
         quality => {
             return Err(Unknown {
@@ -228,6 +231,7 @@ fn eval_tag(tag: &TagPath, input: Option<Input>) -> Outcome {
             });
         }
     }
+
     let term = match input.value {
         Some(Value::Bool(flag)) => Term::Bool(flag),
         Some(Value::Text(text)) => Term::Text(text),
@@ -247,6 +251,7 @@ fn eval_tag(tag: &TagPath, input: Option<Input>) -> Outcome {
             });
         }
     };
+
     Ok(Known {
         term,
         quality: input.quality,
@@ -288,9 +293,11 @@ fn eval_logic(
     let mut uncertain = None;
     let mut unknown = None;
     let mut quality = Quality::Good;
+
     for operand in operands {
         match operand {
             Ok((flag, Quality::Good)) if flag == decisive => return Ok(good(Term::Bool(decisive))),
+            // The loop goes on, because a later operand may decide with a good quality.
             Ok((flag, operand_quality)) if flag == decisive => {
                 uncertain = uncertain.or(Some(operand_quality))
             }
@@ -298,6 +305,7 @@ fn eval_logic(
             Err(reason) => unknown = unknown.or(Some(reason)),
         }
     }
+
     match (uncertain, unknown) {
         (Some(quality), _) => Ok(Known {
             term: Term::Bool(decisive),
@@ -327,6 +335,7 @@ fn compare(left: Known, comparison: Comparison, right: Known) -> Outcome {
             ));
         }
     };
+
     Ok(Known {
         term: Term::Bool(satisfies(comparison, order)),
         quality,
@@ -346,6 +355,7 @@ fn satisfies(comparison: Comparison, order: Ordering) -> bool {
 
 fn eval_chain(first: &Node, rest: &[(Operator, Node)], inputs: &dyn Inputs) -> Outcome {
     let (mut value, mut unit, mut quality) = eval_number(first, inputs)?;
+
     for (operator, operand) in rest {
         let (right, right_unit, right_quality) = eval_number(operand, inputs)?;
         quality = worse(quality, right_quality);
@@ -364,10 +374,13 @@ fn eval_chain(first: &Node, rest: &[(Operator, Node)], inputs: &dyn Inputs) -> O
                 .map(|(unit, conversion)| (value / conversion.apply(right), unit)),
         }
         .map_err(unit_error)?;
+
+        // Each step is checked, because a later one could hide the fault: 1 / infinity is 0.
         if !value.is_finite() {
             return Err(config_error(NOT_FINITE.into()));
         }
     }
+
     Ok(Known {
         term: Term::Number(value, unit),
         quality,
@@ -390,9 +403,11 @@ fn eval_call(function: Function, arguments: &[Node], inputs: &dyn Inputs) -> Out
             false,
         );
     }
+
     let Some((first, rest)) = arguments.split_first() else {
         return Err(config_error(format!("{} has no values", function.as_str())));
     };
+
     let (mut value, mut unit, mut quality) = eval_number(first, inputs)?;
     for argument in rest {
         let (right, right_unit, right_quality) = eval_number(argument, inputs)?;
@@ -408,11 +423,13 @@ fn eval_call(function: Function, arguments: &[Node], inputs: &dyn Inputs) -> Out
         unit = if unit.is_any() { right_unit } else { unit };
         quality = worse(quality, right_quality);
     }
+
     let value = if function == Function::Abs {
         value.abs()
     } else {
         value
     };
+
     Ok(Known {
         term: Term::Number(value, unit),
         quality,
@@ -424,6 +441,7 @@ fn eval_if(arguments: &[Node], inputs: &dyn Inputs) -> Outcome {
     let [condition, yes, no] = arguments else {
         return Err(config_error("if needs three arguments".into()));
     };
+
     let (is_true, condition_quality) = eval_bool(condition, inputs)?;
     let Known { term, quality } = eval_node(if is_true { yes } else { no }, inputs)?;
     Ok(Known {
@@ -440,6 +458,7 @@ fn eval_unitless(function: Function, arguments: &[Node], inputs: &dyn Inputs) ->
         *number = value;
         quality = worse(quality, argument_quality);
     }
+
     let [x, y] = numbers;
     let (result, cause) = match function {
         Function::Sqrt => (x.sqrt(), "its argument is negative"),
@@ -464,12 +483,14 @@ fn eval_unitless(function: Function, arguments: &[Node], inputs: &dyn Inputs) ->
             )));
         }
     };
+
     if !result.is_finite() {
         return Err(undefined(format!(
             "{} has no result, because {cause}",
             function.as_str()
         )));
     }
+
     Ok(Known {
         term: Term::Number(result, Unit::ANY),
         quality,
@@ -496,10 +517,12 @@ fn eval_window(window: &Window, inputs: &dyn Inputs) -> Outcome {
     else {
         return Err(config_error(format!("{} is not a number", window.tag)));
     };
+
     let value = inputs.window(window).map_err(|(bad, reason)| Unknown {
         quality: Quality::Bad(bad),
         reason,
     })?;
+
     Ok(Known {
         term: Term::Number(value, window.unit(unit)),
         quality,

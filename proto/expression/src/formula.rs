@@ -82,6 +82,7 @@ fn split_integral(root: Node) -> (Node, Option<Node>) {
     let Some(x) = arguments.first() else {
         return (root, None);
     };
+
     let node = |kind| Node {
         offset: x.offset,
         kind,
@@ -93,10 +94,12 @@ fn split_integral(root: Node) -> (Node, Option<Node>) {
             node(NodeKind::Number(1.0, Unit::seconds())),
         )],
     );
+
     // `All` makes the checker require a condition.
     let reset = arguments.get(1).map_or(NodeKind::Bool(false), |reset| {
         NodeKind::All(vec![reset.clone()])
     });
+
     (node(increase), Some(node(reset)))
 }
 
@@ -107,10 +110,12 @@ impl Formula {
     /// Returns [`ExpressionError`] if the expression is invalid, or if its result does not have the
     /// tag's type and unit.
     pub fn new(tag: &TagSpec, site: &SiteSpec) -> Result<Self, ExpressionError> {
+        // A stored expression that only the earlier rules accept must keep its results.
         Self::compile(tag, site, Rules::Level4).or_else(|error| {
             let Ok(formula) = Self::compile(tag, site, Rules::Level3) else {
                 return Err(error);
             };
+
             let message = format!(
                 "this is calculated by the unit rules of version 0.3, because {}",
                 error.message
@@ -131,6 +136,7 @@ impl Formula {
             site,
             functions: FunctionSet::All,
         };
+
         let (root, reset) = split_integral(parse_with(
             tag.source.expression().unwrap_or_default(),
             FunctionSet::All,
@@ -139,6 +145,7 @@ impl Formula {
         let reset = reset
             .map(|root| Expression { root }.resolve(&scope))
             .transpose()?;
+
         let unit = Unit::new(&tag.unit);
         let mut converter = Converter::new(&scope);
         let (weight, root) = match rules {
@@ -148,6 +155,7 @@ impl Formula {
                 .resolve(&root)
                 .map(|result| (converter.result_weight(&result, &unit), result.node))?,
         };
+
         let error =
             |message: Message, remedy: Message| Err(ExpressionError::new(0, message, remedy));
         let root = match (
@@ -179,6 +187,7 @@ impl Formula {
                 }
             }
         };
+
         let expression = Expression { root };
         let mut windows = vec![];
         let mut tags = BTreeSet::new();
@@ -190,6 +199,7 @@ impl Formula {
                 }
             });
         }
+
         Ok(Self {
             expression,
             tags: tags.into_iter().collect(),
@@ -236,6 +246,7 @@ impl Formula {
             reason: Some(reason),
         };
         let no_value = Quality::Bad(BadReason::NoValue);
+
         let result = self.expression.eval(inputs);
         let is_infinite = matches!(result.value, Some(Value::F64(number)) if !number.is_finite());
         if is_infinite || result.reason.as_deref() == Some(NOT_FINITE) {
@@ -244,9 +255,11 @@ impl Formula {
                 "division by zero, or a result that is too large".into(),
             );
         }
+
         if result.value.is_some() || matches!(result.quality, Quality::Bad(_)) {
             return result;
         }
+
         // The evaluation stopped at a stale input, but a later input may be bad.
         let if_bad = |tag: &TagPath| {
             let quality = inputs.input(tag)?.quality;

@@ -104,6 +104,7 @@ impl Expression {
             root: parse::parse_with(text, scope.functions(), rules)?,
         }
         .resolve_with(scope, rules)?;
+
         match check::check(&resolved.root, scope)? {
             Type::Bool => Ok(resolved),
             other => Err(ExpressionError::new(
@@ -162,6 +163,7 @@ impl Expression {
                 names.insert(name.clone());
             }
         });
+
         names.into_iter().collect()
     }
 }

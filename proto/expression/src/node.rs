@@ -230,12 +230,14 @@ impl Node {
                 tags.insert(tag.clone());
             }
         });
+
         tags
     }
 
     /// Calls `visitor` with this node and all its descendants.
     pub(crate) fn visit(&self, visitor: &mut dyn FnMut(&Self)) {
         visitor(self);
+
         match &self.kind {
             NodeKind::Named(_, inner)
             | NodeKind::Not(inner)

@@ -80,6 +80,7 @@ pub(crate) fn parse_with(
             msg!(split_into_named_conditions),
         ));
     }
+
     let mut parser = Parser {
         tokens: tokenize(text)?,
         next: 0,
@@ -89,6 +90,7 @@ pub(crate) fn parse_with(
         functions,
         rules,
     };
+
     let parsed = parser
         .or_expr()
         .and_then(|root| match parser.tokens.get(parser.next) {
@@ -99,6 +101,7 @@ pub(crate) fn parse_with(
                 msg!(add_operator),
             )),
         });
+
     // The errors of level 3 are stored, so they cannot change.
     parsed.map_err(|error| match parser.tokens.iter().find_map(power_sign) {
         Some(offset) if rules == Rules::Level4 => {
@@ -148,11 +151,13 @@ impl Parser {
         if !self.is_next(operators) {
             return Ok(first);
         }
+
         let offset = first.offset;
         let mut operands = vec![first];
         while self.take(operators).is_some() {
             operands.push(operand(self)?);
         }
+
         self.node(offset, combine(operands))
     }
 
@@ -161,6 +166,7 @@ impl Parser {
         if self.take(&["not", "!"]).is_none() {
             return self.comparison();
         }
+
         let inner = self.nested(Self::not_expr)?;
         self.node(offset, NodeKind::Not(Box::new(inner)))
     }
@@ -170,6 +176,7 @@ impl Parser {
         let Some(comparison) = self.take_comparison() else {
             return Ok(left);
         };
+
         let right = self.sum()?;
         let offset = self.offset();
         if self.take_comparison().is_some() {
@@ -179,6 +186,7 @@ impl Parser {
                 msg!(use_between),
             ));
         }
+
         self.node(
             left.offset,
             NodeKind::Compare(Box::new(left), comparison, Box::new(right)),
@@ -210,6 +218,7 @@ impl Parser {
         operand: fn(&mut Self) -> Result<Node, ExpressionError>,
     ) -> Result<Node, ExpressionError> {
         let first = operand(self)?;
+
         let mut rest = Vec::new();
         while let Some(symbol) = self.take(operators) {
             let operator = match symbol {
@@ -220,6 +229,7 @@ impl Parser {
             };
             rest.push((operator, operand(self)?));
         }
+
         if rest.is_empty() {
             Ok(first)
         } else {
@@ -232,6 +242,7 @@ impl Parser {
         if self.take(&["-"]).is_none() {
             return self.primary();
         }
+
         let inner = self.nested(Self::unary)?;
         self.node(offset, NodeKind::Negate(Box::new(inner)))
     }
@@ -244,6 +255,7 @@ impl Parser {
                 msg!(complete_expression),
             ));
         };
+
         self.next += 1;
         match token {
             Token::Number(number) => {
@@ -277,14 +289,17 @@ impl Parser {
             Some(Token::Bracketed(text)) => Unit::new(text),
             _ => return Unit::ANY,
         };
+
         self.next += 1;
         unit
     }
 
     fn identifier(&mut self, offset: usize, word: &str) -> Result<Node, ExpressionError> {
+        // A keyword before a parenthesis is no call, as in `a and (b or c)`.
         if self.is_next(&["("]) && !KEYWORDS.contains(&word) {
             return self.call(offset, word);
         }
+
         match word {
             "true" => self.node(offset, NodeKind::Bool(true)),
             "false" => self.node(offset, NodeKind::Bool(false)),
@@ -317,15 +332,18 @@ impl Parser {
                 msg!(usage_condition),
             ));
         };
+
         self.next += 1;
         self.node(offset, NodeKind::Condition(name))
     }
 
     fn call(&mut self, offset: usize, word: &str) -> Result<Node, ExpressionError> {
         self.next += 1;
+
         if let "good" | "age" = word {
             return self.tag_function(offset, word);
         }
+
         let is_basic = self.functions == FunctionSet::Basic;
         let is_level_4 = self.rules == Rules::Level4;
         match word {
@@ -339,6 +357,9 @@ impl Parser {
             "table" if !is_basic => return self.table(offset),
             _ => {}
         }
+
+        // A function of a later level counts as unknown, as it does on the nodes of the site's
+        // level.
         let function =
             Function::parse(word).or_else(|| Function::parse_level_4(word).filter(|_| is_level_4));
         let Some(function) = function.filter(|function| function.is_basic() || !is_basic) else {
@@ -355,6 +376,7 @@ impl Parser {
                 remedy,
             ));
         };
+
         let mut arguments = vec![self.nested(Self::or_expr)?];
         while self.take(&[","]).is_some() {
             arguments.push(if function == Function::Number {
@@ -364,6 +386,7 @@ impl Parser {
             });
         }
         self.expect_close_paren()?;
+
         if let Some(remedy) = function.arity_hint(arguments.len()) {
             return Err(ExpressionError::new(
                 offset,
@@ -371,6 +394,7 @@ impl Parser {
                 remedy,
             ));
         }
+
         self.node(offset, NodeKind::Call(function, arguments))
     }
 
@@ -385,6 +409,7 @@ impl Parser {
                 msg!(example_number_call),
             ));
         }
+
         self.node(offset, NodeKind::Number(1.0, unit))
     }
 
@@ -395,9 +420,11 @@ impl Parser {
         } else {
             1.0
         };
+
         let Token::Number(number) = self.tokens.get(self.next)?.token else {
             return None;
         };
+
         self.next += 1;
         Some((sign * number, self.unit()))
     }
@@ -406,6 +433,7 @@ impl Parser {
     /// text limits them.
     fn table(&mut self, offset: usize) -> Result<Node, ExpressionError> {
         let x = self.nested(Self::or_expr)?;
+
         let mut constants = Vec::new();
         while self.take(&[","]).is_some() {
             let error = ExpressionError::new(
@@ -416,6 +444,7 @@ impl Parser {
             constants.push(self.constant().ok_or(error)?);
         }
         self.expect_close_paren()?;
+
         let table = Table::new(&constants)
             .map_err(|(message, remedy)| ExpressionError::new(offset, message, remedy))?;
         self.node(offset, NodeKind::Table(Box::new(x), Box::new(table)))
@@ -436,6 +465,7 @@ impl Parser {
                 msg!(define_computed_tag),
             ));
         }
+
         let NodeKind::Tag(tag) = self.nested(Self::or_expr)?.kind else {
             let message = msg!(first_argument_must_be_tag, word);
             return Err(ExpressionError::new(
@@ -444,6 +474,7 @@ impl Parser {
                 msg!(move_to_computed_tag),
             ));
         };
+
         let comma = self.take(&[","]);
         let length_offset = self.offset();
         let length = comma
@@ -460,6 +491,7 @@ impl Parser {
                 remedy,
             ));
         };
+
         self.expect_close_paren()?;
         self.node(
             offset,
@@ -484,8 +516,10 @@ impl Parser {
                 msg!(usage_tag_function, word),
             ));
         };
+
         self.next += 1;
         self.expect_close_paren()?;
+
         self.node(
             offset,
             if word == "good" {
@@ -519,6 +553,7 @@ impl Parser {
                 msg!(split_into_named_conditions),
             ));
         }
+
         let node = inner(self);
         self.depth -= 1;
         node
@@ -533,6 +568,7 @@ impl Parser {
                 msg!(split_into_named_conditions),
             ));
         }
+
         Ok(Node { offset, kind })
     }
 

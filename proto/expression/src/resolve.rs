@@ -30,6 +30,7 @@ pub(crate) fn inline(
         path: Vec::new(),
         nodes: 0,
     };
+
     resolver.count_nodes(root, root.offset)?;
     resolver.resolve_node(root)
 }
@@ -72,6 +73,7 @@ impl Resolver<'_> {
             NodeKind::Table(x, table) => NodeKind::Table(self.resolve_boxed(x)?, table.clone()),
             leaf => leaf.clone(),
         };
+
         let node = Node {
             offset: node.offset,
             kind,
@@ -100,6 +102,7 @@ impl Resolver<'_> {
         let Some(labels) = self.scope.labels(tag) else {
             return self.resolve_boxed(side);
         };
+
         let code = labels
             .code(label)
             .and_then(|code| Value::I64(code).as_f64());
@@ -110,6 +113,7 @@ impl Resolver<'_> {
                 msg!(write_label_or_code),
             )
         })?;
+
         Ok(Box::new(Node {
             offset: side.offset,
             kind: NodeKind::Number(code, Unit::ANY),
@@ -133,6 +137,7 @@ impl Resolver<'_> {
                 msg!(break_cycle),
             ));
         }
+
         if self.path.len() >= RESOLVED_DEPTH_MAX {
             let message = msg!(condition_chain_too_long, RESOLVED_DEPTH_MAX);
             return Err(ExpressionError::new(
@@ -141,6 +146,7 @@ impl Resolver<'_> {
                 msg!(inline_conditions),
             ));
         }
+
         let Some(text) = self.scope.condition(name) else {
             return Err(ExpressionError::new(
                 offset,
@@ -148,6 +154,7 @@ impl Resolver<'_> {
                 msg!(declare_condition),
             ));
         };
+
         // An error inside the condition is reported at the position of the reference to it.
         let in_condition = |error: ExpressionError| {
             ExpressionError::new(
@@ -156,12 +163,16 @@ impl Resolver<'_> {
                 error.remedy,
             )
         };
+
         let root =
             parse::parse_with(text, self.scope.functions(), self.rules).map_err(in_condition)?;
+        // A condition counts at each use, because each use is evaluated.
         self.count_nodes(&root, offset)?;
+
         self.path.push(name.clone());
         let body = self.resolve_node(&root).map_err(in_condition);
         self.path.pop();
+
         Ok(Node {
             offset,
             kind: NodeKind::Named(name.clone(), Box::new(body?)),
@@ -173,6 +184,7 @@ impl Resolver<'_> {
         if self.nodes <= RESOLVED_NODES_MAX {
             return Ok(());
         }
+
         Err(ExpressionError::new(
             offset,
             msg!(too_many_parts_with_conditions, RESOLVED_NODES_MAX),

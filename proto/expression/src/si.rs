@@ -99,6 +99,8 @@ impl SiUnit {
             let sum = self.exponents.entry(base.clone()).or_default();
             *sum = sum.saturating_add(exponent.saturating_mul(power));
         }
+
+        // Units are compared by their exponents, so a base unit that cancels must leave no entry.
         self.exponents.retain(|_, exponent| *exponent != 0);
         self
     }
@@ -108,12 +110,14 @@ impl SiUnit {
         let is_same = |definition: &str| {
             Self::parse(definition).is_some_and(|unit| unit.exponents == self.exponents)
         };
+
         if let Some((name, _)) = DERIVED_UNITS
             .iter()
             .find(|(_, definition)| is_same(definition))
         {
             return Unit::new(name);
         }
+
         let power = |(base, exponent): (&String, &i32)| {
             if *exponent == 1 {
                 base.clone()
@@ -121,6 +125,7 @@ impl SiUnit {
                 format!("{base}^{exponent}")
             }
         };
+
         Unit::new(
             &self
                 .exponents
@@ -144,9 +149,11 @@ impl SiUnit {
                 .split(['*', '·', ' '])
                 .filter(|factor| !factor.is_empty())
                 .collect();
+
             if factors.is_empty() || (index > 0 && factors.len() > 1 && enclosed.is_none()) {
                 return None;
             }
+
             for factor in factors.into_iter().filter(|factor| *factor != "1") {
                 let name =
                     factor.trim_end_matches(|c: char| c.is_ascii_digit() || c == '-' || c == '^');
@@ -156,12 +163,14 @@ impl SiUnit {
                 } else {
                     i32::from(exponent.parse::<i8>().ok()?)
                 };
+
                 if name.is_empty() || name.contains(['(', ')', '^']) {
                     return None;
                 }
                 unit = unit.times(&Self::named(name), if index == 0 { power } else { -power });
             }
         }
+
         Some(unit)
     }
 
@@ -171,12 +180,14 @@ impl SiUnit {
                 .definition()
                 .and_then(|(scale, definition)| Some(Self::parse(definition)?.scaled(scale)))
         };
+
         // In a lab, pH is acidity and not picohenry.
         let prefixed = || {
             split_prefix(name)
                 .filter(|_| name != "pH")
                 .and_then(|(factor, rest)| Some(Self::unprefixed(rest)?.scaled(factor)))
         };
+
         Self::unprefixed(name)
             .or_else(from_table)
             .or_else(prefixed)
@@ -187,6 +198,7 @@ impl SiUnit {
         if BASE_UNITS.contains(&name) {
             return Some(Self::base(name));
         }
+
         let derived = DERIVED_UNITS
             .into_iter()
             .map(|(symbol, definition)| (symbol, 1.0, definition));

@@ -83,6 +83,7 @@ pub fn check_site(site: &SiteSpec) -> Vec<Problem> {
 pub fn check_site_with(site: &SiteSpec, functions: FunctionSet, rules: Rules) -> Vec<Problem> {
     let scope = SiteScope { site, functions };
     let mut problems = Vec::new();
+
     let mut check_expr = |path: &[&str], text: &str| {
         if let Err(error) =
             rules.or_earlier(|rules| Expression::condition_with(text, &scope, rules))
@@ -90,15 +91,18 @@ pub fn check_site_with(site: &SiteSpec, functions: FunctionSet, rules: Rules) ->
             problems.push(problem(path, text, error));
         }
     };
+
     for (name, condition) in &site.conditions {
         check_expr(&["conditions", name.as_str(), "expr"], &condition.expr);
     }
+
     for (name, interlock) in &site.interlocks {
         check_expr(
             &["interlocks", name.as_str(), "require"],
             &interlock.require,
         );
     }
+
     for (device, spec) in &site.devices {
         for (tag, spec) in &spec.tags {
             for (index, alarm) in spec.alarms.iter().enumerate() {
@@ -120,6 +124,7 @@ pub fn check_site_with(site: &SiteSpec, functions: FunctionSet, rules: Rules) ->
             }
         }
     }
+
     problems.extend(check_computed(site, rules));
     problems
 }
@@ -135,6 +140,7 @@ fn check_computed(site: &SiteSpec, rules: Rules) -> Vec<Problem> {
             remedy: msg!(remove_some_of_them),
         }];
     }
+
     let mut problems = Vec::new();
     let mut formulas = BTreeMap::new();
     for (path, device, tag) in computed {
@@ -153,11 +159,14 @@ fn check_computed(site: &SiteSpec, rules: Rules) -> Vec<Problem> {
             }
         }
     }
+
     let mut chains = Chains {
         formulas: &formulas,
         lengths: BTreeMap::new(),
         path: Vec::new(),
     };
+    // Only the first error is reported. It leaves `path` filled, and the other tags of a cycle
+    // would repeat it.
     problems.extend(formulas.keys().find_map(|tag| chains.length(tag).err()));
     problems
 }
@@ -172,6 +181,7 @@ fn check_inputs(
         site.tag(input)
             .is_some_and(|(_, spec)| !spec.access.is_readable())
     };
+
     if let Some(input) = formula.tags().iter().find(is_write_only) {
         return Some(formula_problem(
             path,
@@ -179,18 +189,22 @@ fn check_inputs(
             msg!(use_readable_tag),
         ));
     }
+
     if formula.is_integral()
         && (tag.on_request || tag.record.is_none_or(|record| record.deadband != 0.0))
     {
+        // An integral continues from its own history, so that must have every change.
         let message = msg!(integral_needs_history);
         return Some(formula_problem(path, message, msg!(record_integral)));
     }
+
     formula.windows().iter().find_map(|window| {
         let (input_device, input) = site.tag(&window.tag)?;
         if tag.on_request || input.on_request {
             let message = msg!(window_needs_polling, window.tag);
             return Some(formula_problem(path, message, msg!(poll_both_tags)));
         }
+
         let poll = device
             .poll_interval(tag)
             .max(input_device.poll_interval(input));
@@ -216,6 +230,7 @@ impl<'a> Chains<'a> {
         let Some(formula) = formulas.get(tag) else {
             return Ok(0);
         };
+
         if self.path.contains(&tag) {
             let cycle: Vec<&str> = self
                 .path
@@ -232,6 +247,9 @@ impl<'a> Chains<'a> {
                 msg!(remove_one_of_these_references),
             ));
         }
+
+        // A known length is checked again, because this path to the tag may be longer than the last
+        // one.
         let known = self.lengths.get(tag).copied();
         if self.path.len() + known.unwrap_or(1) > CHAIN_MAX {
             let message = msg!(computed_chain_too_long, CHAIN_MAX);
@@ -241,15 +259,18 @@ impl<'a> Chains<'a> {
                 msg!(combine_some_of_their_expressions),
             ));
         }
+
         if let Some(length) = known {
             return Ok(length);
         }
+
         self.path.push(tag);
         let mut longest = 0;
         for input in formula.tags() {
             longest = longest.max(self.length(input)?);
         }
         self.path.pop();
+
         self.lengths.insert(tag, longest + 1);
         Ok(longest + 1)
     }
@@ -273,6 +294,7 @@ fn expressions(alarm: &AlarmSpec) -> impl Iterator<Item = (&'static str, &str)> 
         AlarmKind::Expression { source } => Some(("expr", source.as_str())),
         _ => None,
     };
+
     raised.into_iter().chain(
         alarm
             .suppress_when
@@ -289,11 +311,13 @@ fn problem(path: &[&str], text: &str, error: ExpressionError) -> Problem {
         .chars()
         .take(24)
         .collect();
+
     let message = if excerpt.is_empty() {
         msg!(at_end_of_expression, error.message)
     } else {
         msg!(at_excerpt, error.message, format!("{excerpt:?}"))
     };
+
     Problem {
         severity: Severity::Error,
         path: path.iter().map(|key| (*key).to_owned()).collect(),

@@ -20,16 +20,20 @@ impl Table {
         if pairs.len() < 2 || !rest.is_empty() {
             return Err((msg!(table_needs_pairs), msg!(usage_table)));
         }
+
         let x_unit = column_unit(pairs.iter().map(|[x, _]| &x.1))?;
         let y_unit = column_unit(pairs.iter().map(|[_, y]| &y.1))?;
+
         let mut points: Vec<(f64, f64)> = pairs.iter().map(|[x, y]| (x.0, y.0)).collect();
         let is_increasing = |points: &[(f64, f64)]| points.is_sorted_by(|a, b| a.0 < b.0);
+        // A table may be written with decreasing x.
         if !is_increasing(&points) {
             points.reverse();
         }
         if !is_increasing(&points) {
             return Err((msg!(table_not_monotonic), msg!(sort_pairs)));
         }
+
         Ok(Self {
             points,
             x_unit,
@@ -48,6 +52,7 @@ impl Table {
                 "the input of the table is outside its range of {first} to {last}"
             ));
         };
+
         let fraction = (x - x0) / (x1 - x0);
         Ok(y0 * (1.0 - fraction) + y1 * fraction)
     }
@@ -59,6 +64,7 @@ fn column_unit<'a>(units: impl Iterator<Item = &'a Unit>) -> Result<Unit, (Messa
     let Some(first) = given.next() else {
         return Ok(Unit::ANY);
     };
+
     if given.all(|unit| unit == first) {
         Ok(first.clone())
     } else {

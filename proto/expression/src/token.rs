@@ -34,6 +34,7 @@ const SYMBOLS: [&str; 18] = [
 pub(crate) fn tokenize(text: &str) -> Result<Vec<SpannedToken>, ExpressionError> {
     let mut result = Vec::new();
     let mut offset = 0;
+
     while let Some(first) = text[offset..].chars().next() {
         let (token, len) = if first.is_whitespace() {
             offset += first.len_utf8();
@@ -42,9 +43,11 @@ pub(crate) fn tokenize(text: &str) -> Result<Vec<SpannedToken>, ExpressionError>
             next_token(&text[offset..], first)
                 .map_err(|(message, remedy)| ExpressionError::new(offset, message, remedy))?
         };
+
         result.push(SpannedToken { offset, token });
         offset += len;
     }
+
     Ok(result)
 }
 
@@ -56,19 +59,25 @@ fn next_token(rest: &str, first: char) -> ScanResult {
             Token::Text(text.to_owned())
         });
     }
+
     if first == '[' {
         return delimited(rest, ']', msg!(close_bracket), |unit| {
             Token::Bracketed(unit.trim().to_owned())
         });
     }
+
     if first.is_ascii_digit() && !is_path(word(rest)) {
         return number(rest);
     }
+
+    // These three characters may occur inside a word, but cannot start one.
     if is_word_char(first) && first != '/' && first != '-' && first != '.' {
         let word = word(rest);
         return Ok((Token::Word(word.to_owned()), word.len()));
     }
+
     match SYMBOLS.iter().find(|symbol| rest.starts_with(**symbol)) {
+        // The percent sign is a unit, and the parser reads a unit from a word.
         Some(&"%") => Ok((Token::Word("%".into()), 1)),
         Some(symbol) => Ok((Token::Symbol(symbol), symbol.len())),
         None => Err((
@@ -82,6 +91,7 @@ fn next_token(rest: &str, first: char) -> ScanResult {
 fn delimited(rest: &str, end: char, remedy: Message, token: impl Fn(&str) -> Token) -> ScanResult {
     // Quotes and brackets are one byte long.
     let inner = rest.get(1..).unwrap_or_default();
+
     let len = inner
         .find(end)
         .ok_or_else(|| (msg!(not_terminated), remedy))?;
@@ -110,15 +120,18 @@ fn is_path(word: &str) -> bool {
 fn number(rest: &str) -> ScanResult {
     let digits = |text: &str| text.bytes().take_while(u8::is_ascii_digit).count();
     let mut len = digits(rest);
+
     if let Some(fraction) = rest[len..].strip_prefix('.') {
         len += 1 + digits(fraction);
     }
+
     if let Some(exponent) = rest[len..].strip_prefix(['e', 'E']) {
         let unsigned = exponent.strip_prefix(['+', '-']).unwrap_or(exponent);
         if digits(unsigned) > 0 {
             len += 1 + (exponent.len() - unsigned.len()) + digits(unsigned);
         }
     }
+
     let text = &rest[..len];
     match text.parse::<f64>() {
         Ok(number) if number.is_finite() => Ok((Token::Number(number), len)),

@@ -274,6 +274,7 @@ impl Unit {
         let UnitKind::Known { row, .. } = self.0 else {
             return None;
         };
+
         let base = match row.dimension {
             Dimension::Angle => return Some((row.scale.to_radians(), "rad")),
             Dimension::Current => "A",
@@ -296,6 +297,7 @@ impl Unit {
             Dimension::Voltage => "V",
             Dimension::Volume => "l",
         };
+
         Some((row.scale, base))
     }
 
@@ -330,10 +332,12 @@ impl Unit {
                     to: (to.0, to.1 * weight),
                 });
             }
+
             let from = SiUnit::of(self)?;
             let to = SiUnit::of(target)?;
             (from.exponents == to.exponents).then_some(Conversion::ratio(from.scale, to.scale))
         };
+
         self.conversion_to(target, weight)
             .or_else(|mismatch| through_si().ok_or(mismatch))
     }
@@ -364,6 +368,7 @@ impl Unit {
             let (numerator, time) = name.rsplit_once('/')?;
             Some((Self::new(numerator), Self::new(time).seconds_per_unit()?))
         };
+
         match &self.0 {
             UnitKind::Any => None,
             UnitKind::Known { row, .. } if row.dimension == Dimension::Frequency => {
@@ -382,10 +387,13 @@ impl Unit {
         if to.is_any() != from.is_any() {
             return None;
         }
+
+        // The change of a temperature is a difference, so the zeros of the units do not count.
         let numerator = to
             .with_difference(true)
             .conversion_from(&from.with_difference(true))
             .ok()?;
+
         Some(Conversion {
             from: (numerator.from.0 * to_seconds, 0.0),
             to: (numerator.to.0 * from_seconds, 0.0),
@@ -404,6 +412,7 @@ impl Unit {
                 if self.is_temperature() && target.is_temperature() =>
             {
                 match weight {
+                    // With the same zero, a temperature and a difference convert alike.
                     _ if from.offset == to.offset => Ok(Conversion::scale(from, to)),
                     Some(weight) => Ok(Conversion {
                         from: (from.scale, from.offset * weight),
@@ -429,6 +438,7 @@ impl Unit {
         if has_rate && let Some(conversion) = self.rate_conversion_from(right) {
             return Ok(conversion);
         }
+
         match (&self.0, &right.0) {
             (UnitKind::Any, _) | (_, UnitKind::Any) => Ok(Conversion::IDENTITY),
             (UnitKind::Custom(left), UnitKind::Custom(right)) if left == right => {
@@ -474,6 +484,7 @@ impl Unit {
         is_subtraction: bool,
     ) -> Result<(Self, Conversion), Mismatch> {
         let conversion = self.conversion_from(right)?;
+
         let unit = match (&self.0, &right.0) {
             (UnitKind::Any, _) => right.clone(),
             (
@@ -489,6 +500,7 @@ impl Unit {
                 if row != other && !(*left_is_delta && *right_is_delta) {
                     return Err(ambiguous_temperature(row, other));
                 }
+
                 Self(UnitKind::Known {
                     row,
                     is_difference: is_subtraction || (*left_is_delta && *right_is_delta),
@@ -496,6 +508,7 @@ impl Unit {
             }
             _ => self.clone(),
         };
+
         Ok((unit, conversion))
     }
 
@@ -515,6 +528,7 @@ impl Unit {
     pub(crate) fn quotient_unit(&self, right: &Self) -> Result<(Self, Conversion), Mismatch> {
         match (&self.0, &right.0) {
             (_, UnitKind::Any) => Ok((self.clone(), Conversion::IDENTITY)),
+            // A ratio of two temperatures depends on the zero of their scale.
             (
                 UnitKind::Known {
                     row,

@@ -43,6 +43,7 @@ impl Quantity {
         } else {
             (1.0, &self.node)
         };
+
         match &node.kind {
             NodeKind::Number(number, unit) if unit.is_any() => Some(sign * number),
             _ => None,
@@ -71,6 +72,7 @@ fn common_weight(alternatives: &[Quantity]) -> Weight {
         .iter()
         .filter_map(|alternative| alternative.weight.known())
         .collect();
+
     match known.first() {
         Some(first) if known.iter().all(|weight| weight == first) => Weight::Known(*first),
         Some(_) if known.iter().all(|weight| *weight > 0.0) => Weight::Known(1.0),
@@ -108,11 +110,15 @@ impl<'a> Converter<'a> {
     /// Inlines the named conditions of a parsed tree, inserts its conversions and checks its types.
     pub(crate) fn resolve(&mut self, root: &Node) -> Result<Quantity, ExpressionError> {
         let root = inline(root, self.scope, Rules::Level4)?;
+
         self.weigh_inputs(&root, 0);
+        // Weighing has converted the inputs' own formulas. Their constants must not cause a warning
+        // about this one.
         self.observations = Observations {
             reads_mixed: self.observations.subtracts_mixed,
             ..Observations::default()
         };
+
         self.is_formula = self.scope.functions() == FunctionSet::All;
         self.quantity(&root, false)
     }
@@ -131,6 +137,7 @@ impl<'a> Converter<'a> {
             let Some(text) = scope.formula(&tag) else {
                 continue;
             };
+
             let is_temperature =
                 matches!(scope.tag(&tag), Some(Type::Number(unit)) if unit.kelvins().is_some());
             if !is_temperature
@@ -140,12 +147,15 @@ impl<'a> Converter<'a> {
             {
                 continue;
             }
+
+            // The tag is entered before the recursion, so that a cycle of computed tags ends here.
             self.input_weights.insert(tag.clone(), Weight::Unknown);
             let parsed = parse_with(text, FunctionSet::All, Rules::Level4);
             let Ok(formula) = parsed.and_then(|formula| inline(&formula, scope, Rules::Level4))
             else {
                 continue;
             };
+
             self.weigh_inputs(&formula, depth + 1);
             let weight = match self.quantity(&formula, false).map(|result| result.weight) {
                 // A plain number in a tag with a temperature unit is a temperature.
@@ -153,6 +163,7 @@ impl<'a> Converter<'a> {
                 Ok(weight) => offset_weight(weight),
                 Err(_) => None,
             };
+
             self.input_weights
                 .insert(tag, weight.map_or(Weight::Unknown, Weight::Known));
         }
@@ -186,6 +197,7 @@ impl<'a> Converter<'a> {
                 }),
             _ => self.logic(node).map(|kind| (kind, Weight::Unknown)),
         };
+
         converted.and_then(|(kind, weight)| {
             self.checked(
                 Node {
@@ -203,6 +215,7 @@ impl<'a> Converter<'a> {
         } else {
             None
         };
+
         let is_temperature = unit.as_ref().is_some_and(|unit| unit.kelvins().is_some());
         Ok(Quantity {
             node,
@@ -269,6 +282,7 @@ impl<'a> Converter<'a> {
             Weight::Known(1.0)
         };
         let weight = self.input_weights.get(tag).copied().unwrap_or(default);
+
         Ok(match check(node, self.scope)? {
             Type::Number(unit) if unit.is_temperature() && weight != Weight::Known(1.0) => (
                 converted(
@@ -295,17 +309,20 @@ impl<'a> Converter<'a> {
         } else {
             Operator::Multiply
         };
+
         let mut operands = Vec::new();
         for (operator, node) in [(leading, first)]
             .into_iter()
             .chain(rest.iter().map(|(operator, node)| (*operator, node)))
         {
             let operand = self.quantity(node, is_scaled || !is_sum)?;
+            // Only a number has a unit, and the checker has the error for any other operand.
             if operand.unit.is_none() {
                 expect_number(&operand.node, self.scope)?;
             }
             operands.push((operator, operand));
         }
+
         if is_sum {
             self.sum(operands, is_scaled)
         } else {
@@ -324,12 +341,14 @@ impl<'a> Converter<'a> {
         let (unit, first_weight) =
             first_with_unit.map_or((Unit::ANY, weight), |first| (first.unit(), first.weight));
         let last_unit = arguments.last().map_or(Unit::ANY, Quantity::unit);
+
         if matches!(function, Function::Number)
             && first_weight.known() == Some(0.0)
             && last_unit.has_offset()
         {
             self.observations.has_difference_in_degrees = true;
         }
+
         let mut nodes = Vec::new();
         for (index, argument) in arguments.into_iter().enumerate() {
             nodes.push(match function {
@@ -365,10 +384,12 @@ impl<'a> Converter<'a> {
                 _ => argument.node,
             });
         }
+
         let call = Node {
             offset,
             kind: NodeKind::Call(function, nodes),
         };
+
         Ok(match function {
             Function::Abs => (call.kind, weight.times(None)),
             Function::Round | Function::Floor | Function::Ceil => {
@@ -398,9 +419,11 @@ impl<'a> Converter<'a> {
         let unit = value.unit();
         let weight = offset_weight(value.weight)
             .filter(|weight| Some(*weight) == offset_weight(target_weight));
+
         if weight.is_none() && target.conversion_from(&unit).is_ok() {
             return value.node;
         }
+
         match unit.si_conversion_to(target, weight) {
             Ok(conversion) => converted(value.node, conversion, target.clone()),
             Err(_) => value.node,

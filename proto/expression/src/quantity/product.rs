@@ -22,6 +22,7 @@ impl Converter<'_> {
         let mut coefficient = 1.0;
         let mut is_constant = true;
         let mut nodes = Vec::new();
+
         for (operator, factor) in factors {
             let right = factor.unit();
             let is_divisor = operator == Operator::Divide;
@@ -32,6 +33,7 @@ impl Converter<'_> {
                     constant
                 }
             });
+
             let simple = if is_divisor {
                 unit.quotient_unit(&right)
             } else {
@@ -41,6 +43,7 @@ impl Converter<'_> {
             let (next, conversion) = simple
                 .or_else(|_| compound([(&unit, weight), (&right, factor.weight)], is_divisor))
                 .map_err(mismatch_at(factor.node.offset))?;
+
             weight = match (weight, factor.weight) {
                 _ if next.kelvins().is_none() => Weight::NoTemperature,
                 // Watts times K/W is a difference, but the voltage of a sensor times K/V may be a
@@ -50,15 +53,19 @@ impl Converter<'_> {
                 (_, _) if is_divisor => Weight::Unknown,
                 (_, right) => right.times(is_constant.then_some(coefficient)),
             };
+
             unit = next;
             coefficient *= constant.unwrap_or(1.0);
             is_constant &= constant.is_some();
+
             self.observations.factors.extend(constant);
             self.observations.conversions.push(conversion);
             self.observations.has_ratio |=
                 unit.is_any() && constant.is_none() && (is_divisor || !right.is_any());
+
             nodes.push((operator, converted(factor.node, conversion, Unit::ANY)));
         }
+
         self.observations.factors.push(coefficient);
         Ok((
             converted(
@@ -82,14 +89,17 @@ fn compound(
     is_divisor: bool,
 ) -> Result<(Unit, Conversion), Mismatch> {
     let [left, right] = operands.map(|(unit, weight)| {
+        // A product with a temperature in degrees would depend on the zero of its scale.
         if unit.has_offset() && weight.known() != Some(0.0) {
             let message = msg!(product_with_temperature, unit);
             return Err((message, msg!(use_temperature_difference)));
         }
         SiUnit::of(unit).ok_or_else(|| (msg!(unit_cannot_be_multiplied, unit), msg!(remove_unit)))
     });
+
     let left = left?;
     let right = right?;
+
     let product = left.clone().times(&right, if is_divisor { -1 } else { 1 });
     // A percentage keeps the unit of the other operand.
     let (unit, unit_scale) = match (left.exponents.is_empty(), right.exponents.is_empty()) {
@@ -97,6 +107,7 @@ fn compound(
         (true, false) if !is_divisor => (operands[1].0.clone(), right.scale),
         _ => (product.coherent_unit(), 1.0),
     };
+
     Ok((
         unit,
         if is_divisor {

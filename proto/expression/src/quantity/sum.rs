@@ -43,10 +43,12 @@ fn has_margins(terms: &[Term]) -> bool {
     let Some(others) = total(terms.iter().filter(|(_, term)| !is_in_kelvin(term))).known() else {
         return false;
     };
+
     let in_kelvin = terms.iter().filter(|(_, term)| is_in_kelvin(term));
     let kelvin: f64 = in_kelvin
         .map(|(operator, term)| sign(*operator) * term.weight.known().unwrap_or(1.0))
         .sum();
+
     is_near_one(others)
         && kelvin != 0.0
         && !is_near_one(-kelvin)
@@ -61,6 +63,7 @@ fn sum_weight(terms: &[Term]) -> Weight {
         .filter_map(|(_, term)| term.weight.known())
         .map(f64::abs)
         .fold(0.0, f64::max);
+
     let sum = total(terms.iter());
     match sum.known() {
         Some(weight)
@@ -81,21 +84,25 @@ impl Converter<'_> {
     ) -> Result<(NodeKind, Weight), ExpressionError> {
         let has_margins = self.is_formula && !is_scaled && has_margins(&terms);
         let is_margin = |term: &Quantity| has_margins && is_in_kelvin(term);
+
         let first_unit = terms
             .iter()
             .filter(|(_, term)| !is_margin(term))
             .map(|(_, term)| term.unit())
             .find(|unit| !unit.is_any());
         let target = first_unit.unwrap_or(Unit::ANY);
+
         let weight = if has_margins {
             Weight::Known(1.0)
         } else {
             sum_weight(&terms)
         };
+
         // The coefficients of a mean add up to a whole number. Those of calibrations do not.
         let is_calibrated = total(terms.iter())
             .known()
             .is_some_and(|total| total.fract() != 0.0);
+
         let kelvin_weight = total(terms.iter().filter(|(_, term)| is_in_kelvin(term))).known();
         if !has_margins
             && kelvin_weight.is_some_and(|weight| weight != 0.0)
@@ -106,18 +113,21 @@ impl Converter<'_> {
                 .iter()
                 .any(|(operator, term)| sign(*operator) < 0.0 && term.weight.known() > Some(0.0));
         }
+
         let mut nodes = Vec::new();
         for (operator, term) in terms {
             let unit = term.unit();
             self.observations
                 .summands
                 .extend(term.constant().map(|constant| (constant, target.clone())));
+
             // The checker refuses a condition whose sum mixes the zeros of two temperature units.
             let is_left_to_checker = !self.is_formula && (unit.has_offset() || target.has_offset());
             if unit.is_any() || is_left_to_checker {
                 nodes.push((operator, term.node));
                 continue;
             }
+
             let term_weight = match term.weight.known() {
                 _ if is_margin(&term) => Some(0.0),
                 Some(gain) if is_calibrated && is_near_one(gain.abs()) => Some(gain.signum()),
@@ -127,6 +137,7 @@ impl Converter<'_> {
                 .si_conversion_to(&target, term_weight)
                 .map_err(mismatch_at(term.node.offset))?;
             self.observations.conversions.push(conversion);
+
             let is_difference =
                 term_weight.map_or(unit != unit.with_difference(false), |weight| weight == 0.0);
             nodes.push((
@@ -134,6 +145,7 @@ impl Converter<'_> {
                 converted(term.node, conversion, target.with_difference(is_difference)),
             ));
         }
+
         Ok((chain_of(nodes), weight))
     }
 }

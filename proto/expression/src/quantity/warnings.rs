@@ -46,6 +46,7 @@ impl Observations {
         let Ok(conversion) = unit.si_conversion_to(target, offset_weight(weight)) else {
             return;
         };
+
         self.conversions.push(conversion);
         self.warning = self
             .repeated_conversion()
@@ -64,9 +65,11 @@ impl Observations {
                     .any(|known| resembles(*factor, *known) || resembles(factor.recip(), *known))
             };
             let is_offset = |(summand, _): &(f64, Unit)| resembles(*summand, conversion.apply(0.0));
+
             (!resembles(scale, 1.0) && self.factors.iter().any(is_scale))
                 || self.summands.iter().any(is_offset)
         };
+
         self.conversions.iter().any(is_repeated).then(|| {
             let message = "a constant looks like a unit conversion, but units are converted automatically, so it may be applied twice";
             (message.into(), "remove the constant, or calculate without units by using number(x, UNIT)".into())
@@ -77,10 +80,12 @@ impl Observations {
         if !self.has_ratio || !unit.is_any() {
             return None;
         }
+
         let whole = SiUnit::of(target)
             .filter(|target| target.exponents.is_empty() && target.scale < 1.0)?
             .scale
             .recip();
+
         let message =
             format!("a ratio is not converted to {target}, so one half is shown as 0.5 {target}");
         (!self.factors.iter().any(|factor| resembles(*factor, whole)))
@@ -92,6 +97,7 @@ impl Observations {
             .known()
             .is_some_and(|weight| weight != 0.0 && !is_near_one(weight));
         let is_plain_difference = weight.known() == Some(0.0) && !target.has_offset();
+
         if (self.mixes_temperatures && is_multiple)
             || (self.subtracts_mixed && !is_plain_difference)
         {
@@ -103,6 +109,7 @@ impl Observations {
                     .into(),
             ));
         }
+
         let is_in_degrees =
             self.has_difference_in_degrees || (weight.known() == Some(0.0) && target.has_offset());
         if (self.reads_mixed || self.subtracts_mixed) && is_in_degrees {
@@ -112,6 +119,7 @@ impl Observations {
                 "to subtract a margin, write number(x, K) in that subtraction".into(),
             ));
         }
+
         let meaning = if offset_weight(weight) == Some(1.0) {
             "one temperature"
         } else {
@@ -132,6 +140,7 @@ impl Observations {
         let is_result_unit =
             |other: &Unit| other.with_difference(false) == unit.with_difference(false);
         let is_rescaled = !resembles(conversion.factor(), 1.0);
+
         let step = if is_rescaled && self.summands.iter().any(|(_, unit)| is_result_unit(unit)) {
             "a constant without a unit is added"
         } else if (is_rescaled || conversion.apply(0.0) != 0.0)
@@ -141,6 +150,7 @@ impl Observations {
         } else {
             return None;
         };
+
         Some((
             format!("{step} in {unit}, before the conversion to {target}"),
             format!("convert first, with number(x, [{target}])"),
