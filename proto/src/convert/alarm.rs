@@ -29,6 +29,7 @@ impl From<&AlarmSpec> for v1::Alarm {
             response_time,
             link,
         } = guidance;
+
         let wire = Self {
             name: name.to_string(),
             r#type: kind.keyword().to_owned(),
@@ -45,6 +46,7 @@ impl From<&AlarmSpec> for v1::Alarm {
             suppress_when: suppress_when.clone().unwrap_or_default(),
             ..Self::default()
         };
+
         with_kind(wire, kind)
     }
 }
@@ -123,6 +125,7 @@ fn kind(alarm: &v1::Alarm) -> Result<AlarmKind, ConvertError> {
     let limit = alarm.limit;
     let time = Duration::from_millis(alarm.time_ms);
     let no_limits = Levels::default();
+
     Ok(match alarm.r#type.as_str() {
         "hihi" => AlarmKind::Levels(Levels {
             hihi: Some(limit),

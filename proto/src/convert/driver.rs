@@ -69,6 +69,7 @@ pub(super) fn source_to_wire(source: &Source) -> v1::Tag {
                 matches,
                 instead,
             } = (**line).clone();
+
             let states = states
                 .into_iter()
                 .map(|LineState { words, value }| v1::LineState {
@@ -79,6 +80,7 @@ pub(super) fn source_to_wire(source: &Source) -> v1::Tag {
             let status = status.map(|LineStatus { field, ok }| v1::LineStatus { field, ok });
             let require =
                 require.map(|LineExchange { ask, expect }| v1::LineExchange { ask, expect });
+
             v1::Tag {
                 question: Some(v1::Question {
                     ask,
@@ -120,6 +122,7 @@ pub(super) fn source_to_wire(source: &Source) -> v1::Tag {
                 bit,
                 monitor,
             } = (**variable).clone();
+
             v1::Tag {
                 variable: Some(v1::Variable {
                     pv,
@@ -149,11 +152,13 @@ pub(super) fn source_to_wire(source: &Source) -> v1::Tag {
                 payload,
                 reply,
             } = (**topic).clone();
+
             let reply = reply.map(|MqttReply { topic, json }| v1::TopicReply { topic, json });
             let require = require
                 .into_iter()
                 .map(|MqttField { json, is }| v1::TopicField { json, is })
                 .collect();
+
             v1::Tag {
                 topic: Some(v1::Topic {
                     topic,
@@ -176,6 +181,7 @@ pub(super) fn source(tag: &v1::Tag) -> Result<Source, ConvertError> {
         || tag.question.is_some()
         || tag.topic.is_some()
         || tag.method.is_some();
+
     if let Some(v1::Variable {
         pv,
         node,
@@ -194,6 +200,7 @@ pub(super) fn source(tag: &v1::Tag) -> Result<Source, ConvertError> {
                 "a tag with a variable has no register, question, topic, method or expr",
             ));
         }
+
         return Ok(VariableSource {
             pv,
             node,
@@ -207,6 +214,7 @@ pub(super) fn source(tag: &v1::Tag) -> Result<Source, ConvertError> {
         }
         .into());
     }
+
     if let Some(text) = &tag.expr {
         if has_other_source {
             return Err(ConvertError::new(
@@ -214,8 +222,10 @@ pub(super) fn source(tag: &v1::Tag) -> Result<Source, ConvertError> {
                 "a computed tag has no register, question, topic or method",
             ));
         }
+
         return Ok(Source::Expression(text.clone()));
     }
+
     match (tag.question.clone(), tag.topic.clone(), tag.method) {
         (None, None, Some(method)) if tag.register.is_empty() => Ok(Source::Method {
             is_pushed: method.pushed,
@@ -259,6 +269,7 @@ pub(super) fn source(tag: &v1::Tag) -> Result<Source, ConvertError> {
                 .into_iter()
                 .map(state_from_wire)
                 .collect::<Result<_, _>>()?;
+
             Ok(LineSource {
                 states,
                 bit,
@@ -299,6 +310,7 @@ pub(super) fn source(tag: &v1::Tag) -> Result<Source, ConvertError> {
                 .into_iter()
                 .map(|v1::TopicField { json, is }| MqttField { json, is })
                 .collect();
+
             Ok(MqttSource {
                 topic,
                 json,
@@ -334,6 +346,7 @@ fn register_source(tag: &v1::Tag) -> Result<RegisterSource, ConvertError> {
             of: value_type("bits.of", &bits.of)?,
         })
     };
+
     Ok(RegisterSource {
         first: register("register", &tag.register)?,
         word_order: order("word_order", tag.word_order)?,
@@ -435,6 +448,7 @@ impl From<&LineOptions> for v1::LineOptions {
             start,
             select,
         } = options.clone();
+
         let [identify, errors, lock] = [identify, errors, lock].map(|exchange| {
             exchange.map(|LineExchange { ask, expect }| v1::LineExchange { ask, expect })
         });
@@ -451,6 +465,7 @@ impl From<&LineOptions> for v1::LineOptions {
                 skip,
             },
         );
+
         Self {
             send_end,
             receive_end,
@@ -486,6 +501,7 @@ impl From<v1::LineOptions> for LineOptions {
             enquiry,
             checksum,
         } = options;
+
         let [identify, errors, lock] = [identify, errors, lock].map(|exchange| {
             exchange.map(|v1::LineExchange { ask, expect }| LineExchange { ask, expect })
         });
@@ -502,6 +518,7 @@ impl From<v1::LineOptions> for LineOptions {
                 skip,
             },
         );
+
         Self {
             send_end,
             receive_end,
@@ -532,11 +549,13 @@ impl From<&PythonOptions> for v1::PythonOptions {
             open_timeout,
             operates,
         } = options.clone();
+
         let settings = settings
             .into_iter()
             .map(|(key, value)| (key, (&value).into()))
             .collect();
         let open_timeout_ms = open_timeout.map(millis);
+
         Self {
             code,
             digest,
@@ -563,15 +582,18 @@ impl TryFrom<v1::PythonOptions> for PythonOptions {
             open_timeout_ms,
             operates,
         } = options;
+
         let link = PythonLink::parse(&link).ok_or_else(|| {
             ConvertError::new("python.link", format!("{link:?} is not a valid link"))
         })?;
+
         let settings: Result<_, ConvertError> = settings
             .into_iter()
             .map(|(key, value)| Ok((key, value.try_into()?)))
             .collect();
         let settings = settings.map_err(|e| e.within("python.settings"))?;
         let open_timeout = open_timeout_ms.map(Duration::from_millis);
+
         Ok(Self {
             code,
             digest,
@@ -598,9 +620,11 @@ impl From<&MqttOptions> for v1::MqttOptions {
             request,
             is_partial,
         } = options.clone();
+
         let mut online = online
             .into_iter()
             .map(|MqttOnline { topic, is }| v1::MqttOnline { topic, is });
+
         Self {
             user,
             password_secret: text_or_empty(password.as_ref()),
@@ -626,11 +650,13 @@ impl TryFrom<v1::MqttOptions> for MqttOptions {
             request,
             partial,
         } = options;
+
         let login = BrokerLogin {
             user,
             password: name_opt("password_secret", &password_secret)?,
             tls,
         };
+
         let online = online
             .into_iter()
             .chain(more_online)
@@ -638,6 +664,7 @@ impl TryFrom<v1::MqttOptions> for MqttOptions {
             .collect();
         let request =
             request.map(|v1::MqttRequest { topic, payload }| MqttRequest { topic, payload });
+
         Ok(Self {
             login,
             online,
@@ -720,6 +747,7 @@ impl From<&EpicsPublish> for v1::EpicsPublish {
                 String::new()
             },
         };
+
         Self {
             ca: *ca,
             pva: *pva,
@@ -747,6 +775,7 @@ impl TryFrom<v1::EpicsPublish> for EpicsPublish {
                 format!("{text:?} is not a valid IPv4 address or network"),
             )
         };
+
         let client = |v1::EpicsClient {
                           network,
                           writes,
@@ -762,10 +791,12 @@ impl TryFrom<v1::EpicsPublish> for EpicsPublish {
                 writes,
             })
         };
+
         let beacons = beacons
             .iter()
             .map(|text| text.parse().map_err(|_| invalid("epics.beacons", text)))
             .collect::<Result<_, _>>()?;
+
         Ok(Self {
             ca,
             pva,
@@ -789,8 +820,10 @@ impl From<&ServerOptions> for v1::ServerOptions {
             password,
             equipment_id,
         } = options.clone();
+
         let [certificate_secret, password_secret] =
             [certificate, password].map(|secret| text_or_empty(secret.as_ref()));
+
         Self {
             fingerprint,
             unencrypted: is_unencrypted,
@@ -813,8 +846,10 @@ impl TryFrom<v1::ServerOptions> for ServerOptions {
             password_secret,
             equipment_id,
         } = options;
+
         let certificate = name_opt("server.certificate_secret", &certificate_secret)?;
         let password = name_opt("server.password_secret", &password_secret)?;
+
         Ok(Self {
             fingerprint,
             is_unencrypted: unencrypted,

@@ -34,6 +34,7 @@ impl TryFrom<v1::Error> for (ErrorCode, String) {
             .strip_prefix("LAB")
             .and_then(|digits| digits.parse().ok())
             .and_then(ErrorCode::from_number);
+
         let code = code.ok_or_else(|| {
             ConvertError::new(
                 "code",
@@ -43,6 +44,7 @@ impl TryFrom<v1::Error> for (ErrorCode, String) {
                 ),
             )
         })?;
+
         Ok((code, error.message))
     }
 }
@@ -65,6 +67,7 @@ impl From<v1::SiteProblem> for Problem {
         } else {
             Severity::Warning
         };
+
         Self {
             severity,
             path: problem.path,

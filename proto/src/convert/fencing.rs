@@ -18,6 +18,7 @@ pub(super) fn to_wire(fencing: &Fencing) -> Option<v1::Fencing> {
         Fencing::DeviceToken { register } => Mechanism::Register(register.to_string()),
         Fencing::Gate { address } => Mechanism::Gate(address.clone()),
     };
+
     Some(v1::Fencing {
         mechanism: Some(mechanism),
     })

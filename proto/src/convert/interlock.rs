@@ -68,6 +68,7 @@ impl TryFrom<v1::Interlock> for InterlockSpec {
             .iter()
             .find(|(_, keyword)| *keyword == interlock.stage)
             .map(|(stage, _)| *stage);
+
         let unknown = || {
             ConvertError::new(
                 "stage",
@@ -77,6 +78,7 @@ impl TryFrom<v1::Interlock> for InterlockSpec {
                 ),
             )
         };
+
         Ok(Self {
             stage: stage.ok_or_else(unknown)?,
             description: interlock.description,

@@ -41,7 +41,9 @@ impl From<&RouteSpec> for v1::Route {
             from_min: from.into(),
             until_min: until.into(),
         };
+
         let (webhook, webhook_secret) = webhook.as_ref().map(webhook_to_wire).unwrap_or_default();
+
         let mut header_texts = BTreeMap::new();
         let mut header_secrets = BTreeMap::new();
         for (header, source) in headers {
@@ -52,6 +54,7 @@ impl From<&RouteSpec> for v1::Route {
                 }
             };
         }
+
         Self {
             webhook,
             webhook_secret,
@@ -79,6 +82,7 @@ impl TryFrom<v1::Route> for RouteSpec {
     type Error = ConvertError;
     fn try_from(route: v1::Route) -> Result<Self, ConvertError> {
         let hours = route_hours(&route)?;
+
         let webhook = match name_opt("webhook_secret", &route.webhook_secret)? {
             secret if route.webhook.is_empty() => secret.map(Webhook::Secret),
             None => Some(Webhook::Url(route.webhook)),
@@ -89,6 +93,7 @@ impl TryFrom<v1::Route> for RouteSpec {
                 ));
             }
         };
+
         let mut headers: BTreeMap<_, _> = route
             .headers
             .into_iter()
@@ -108,6 +113,7 @@ impl TryFrom<v1::Route> for RouteSpec {
                 ));
             }
         }
+
         Ok(Self {
             webhook,
             email: route.email,
@@ -136,6 +142,7 @@ fn route_hours(route: &v1::Route) -> Result<Option<Hours>, ConvertError> {
                 "cannot be set together with hours",
             ));
         }
+
         return Hours::parse(&route.weekly_hours).map(Some).ok_or_else(|| {
             ConvertError::new("weekly_hours", "is not a list of weekdays and times")
         });
@@ -152,6 +159,7 @@ fn route_hours(route: &v1::Route) -> Result<Option<Hours>, ConvertError> {
             )
         })
     };
+
     Ok(Some(Hours::daily(
         minute(daily.from_min)?,
         minute(daily.until_min)?,

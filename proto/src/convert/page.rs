@@ -11,6 +11,7 @@ pub fn add_site_page(site: &mut v1::Site, page: v1::Site) {
         *site = page;
         return;
     }
+
     for (name, mut device) in page.devices {
         let tags = std::mem::take(&mut device.tags);
         site.devices.entry(name).or_insert(device).tags.extend(tags);
@@ -27,6 +28,7 @@ pub fn urgency(status: &v1::AlarmStatus) -> (bool, bool, usize, Reverse<bool>, i
         .position(|row| row.1 == status.priority)
         .unwrap_or(usize::MAX);
     let raised = status.raised_unix_ns.unwrap_or(i64::MAX);
+
     (
         overridden,
         status.acknowledged,

@@ -50,6 +50,7 @@ impl From<&SiteSpec> for v1::Site {
             resume_within_ms: (*resume_within != SiteSpec::RESUME_WITHIN_DEFAULT)
                 .then(|| millis(*resume_within)),
             resume_unattended: *resume_unattended,
+            // The field is negated, so that a message without it has the default.
             no_browser_editing: !browser_editing,
             segments: segments
                 .iter()
@@ -97,15 +98,18 @@ impl TryFrom<v1::Site> for SiteSpec {
     type Error = ConvertError;
     fn try_from(site: v1::Site) -> Result<Self, ConvertError> {
         let failback = match site.failback_ms {
+            // An absent field means the default, so "never" is encoded as 0.
             None => Some(Self::FAILBACK_DEFAULT),
             Some(0) => None,
             Some(ms) => Some(Duration::from_millis(ms)),
         };
+
         let segments = named_map("segments", site.segments)?;
         let devices = named_map("devices", site.devices)?;
         let group = |(key, group): (String, v1::Group)| {
             Ok((name("groups", &key)?, names("devices", &group.devices)?))
         };
+
         Ok(Self {
             name: site.name,
             failback,
@@ -296,6 +300,7 @@ impl From<&DeviceSpec> for v1::Device {
                 .map(|(name, tag)| (name.to_string(), tag.into()))
                 .collect(),
             exclusive: *exclusive,
+            // The field is negated, so that a message without it has the default.
             no_setpoint_alarm: !setpoint_alarm,
             comm_priority: self::comm_priority(*comm_priority),
             effect_ms: effect.map(millis),
@@ -340,12 +345,14 @@ impl TryFrom<v1::Device> for DeviceSpec {
                 format!("this version has no driver {:?}", device.driver),
             )
         })?;
+
         let unit_id = device.unit_id.try_into().map_err(|_| {
             ConvertError::new(
                 "unit_id",
                 format!("{} is not between 0 and 255", device.unit_id),
             )
         })?;
+
         Ok(Self {
             segment: name("segment", &device.segment)?,
             description: device.description,

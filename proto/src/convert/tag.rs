@@ -55,6 +55,7 @@ impl From<&TagSpec> for v1::Tag {
             under_range,
             is_duration,
         } = tag;
+
         Self {
             description: description.clone(),
             r#type: value_type.to_string(),
@@ -74,6 +75,7 @@ impl From<&TagSpec> for v1::Tag {
             takeover: v1::Takeover::from(*takeover).into(),
             safe: safe.as_ref().map(Into::into),
             dangerous: *dangerous,
+            // The field is negated, so that a message without it has the default.
             no_setpoint_alarm: !setpoint_alarm,
             measure_needs_operate: *measure_needs_operate,
             two_person: *two_person,
@@ -139,6 +141,7 @@ impl TryFrom<v1::Tag> for TagSpec {
         let source = driver::source(&tag)?;
         let value_type = driver::value_type("type", &tag.r#type)?;
         let alarms = tag.alarms.into_iter().enumerate();
+
         Ok(Self {
             description: tag.description,
             source,
@@ -238,6 +241,7 @@ impl From<&TagDisplay> for v1::TagDisplay {
             log,
             bool_labels,
         } = display.clone();
+
         let [false_label, true_label] = bool_labels.unwrap_or_default();
         Self {
             title,
@@ -264,8 +268,10 @@ impl From<v1::TagDisplay> for TagDisplay {
             false_label,
             true_label,
         } = wire;
+
         let bool_labels = Some([false_label, true_label])
             .filter(|labels| labels.iter().any(|label| !label.is_empty()));
+
         Self {
             title,
             digits,
@@ -324,8 +330,10 @@ fn array_from_wire(wire: &v1::ArrayOptions) -> Result<ArraySpec, ConvertError> {
             format!("{:?} is not an element type", wire.element),
         ));
     }
+
     let block = v1::WordOrder::try_from(wire.block)
         .map_err(|_| unknown_number("array.block", wire.block))?;
+
     Ok(ArraySpec {
         element,
         x: name_opt("array.x", &wire.x)?,
@@ -466,6 +474,7 @@ fn invalid_to_wire(invalid: &NoValueCodes, words: &[String]) -> Option<v1::Inval
         NoValueCodes::Never | NoValueCodes::TypeDefault => vec![],
         NoValueCodes::Codes(codes) => codes.clone(),
     };
+
     Some(v1::InvalidCodes {
         codes,
         words: words.to_vec(),

@@ -76,6 +76,8 @@ impl v1::Sample {
 impl From<&Sample> for v1::Sample {
     fn from(sample: &Sample) -> Self {
         let (quality, refined_quality) = match v1::Quality::from(sample.quality) {
+            // The CLI of versions up to 0.4 refuses a whole response with a quality that it does
+            // not know. So these two go into a field that it ignores.
             bound @ (v1::Quality::BadOverRange | v1::Quality::BadUnderRange) => {
                 (v1::Quality::BadNoValue, bound)
             }
@@ -94,6 +96,8 @@ impl From<&Sample> for v1::Sample {
 impl TryFrom<v1::Sample> for Sample {
     type Error = ConvertError;
     fn try_from(sample: v1::Sample) -> Result<Self, ConvertError> {
+        // The generated getter would turn an unknown number into `Unspecified`, and the error would
+        // then call the quality missing.
         if v1::Quality::try_from(sample.quality).is_err() {
             return Err(unknown_number("quality", sample.quality));
         }
