@@ -35,13 +35,16 @@ impl AdminSocket {
         let temporary = path.with_extension("tmp");
         // If the file cannot be removed, `bind` reports the error.
         let _ = fs::remove_file(&temporary);
+
         let socket = UnixSocket::new_stream()?;
         let (socket_path, _folder) = short_path(&temporary)?;
         socket.bind(socket_path)?;
+
         // Restrict access before `listen` allows connections.
         fs::set_permissions(&temporary, Permissions::from_mode(0o600))?;
         let listener = socket.listen(BACKLOG)?;
         fs::rename(&temporary, &path)?;
+
         Ok(Self {
             listener,
             path,
@@ -51,6 +54,7 @@ impl AdminSocket {
 
     pub(crate) async fn accept(&self) -> io::Result<Connection> {
         let (stream, _) = self.listener.accept().await?;
+
         let transport = Transport::Local(format!(
             "{}@{}",
             user_name(stream.peer_cred()?.uid()),
@@ -86,6 +90,7 @@ fn short_path(path: &Path) -> io::Result<(PathBuf, Option<File>)> {
     else {
         return Ok((path.to_owned(), None));
     };
+
     let folder = File::open(folder)?;
     Ok((
         Path::new("/proc/self/fd")
@@ -97,8 +102,10 @@ fn short_path(path: &Path) -> io::Result<(PathBuf, Option<File>)> {
 
 /// Returns a user's name, or the numeric id if the user is not in `/etc/passwd`.
 fn user_name(uid: u32) -> String {
+    // The name only labels the caller, so an unreadable file must not refuse the connection.
     let uid = uid.to_string();
     let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
+
     let line = users
         .lines()
         .find(|line| line.split(':').nth(2) == Some(&uid));

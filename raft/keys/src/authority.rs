@@ -50,6 +50,7 @@ pub(crate) fn generate_key() -> Result<KeyPair, KeyError> {
 pub(crate) fn generate() -> Result<AuthorityKeys, KeyError> {
     let key = generate_key()?;
     let certificate = params(&key).self_signed(&key).map_err(KeyError::unusable)?;
+
     Ok(AuthorityKeys {
         certificate: certificate.der().to_vec(),
         key: key.serialize_der(),
@@ -63,11 +64,13 @@ pub(crate) fn issuer(authority: &AuthorityKeys) -> Result<Issuer<'static, KeyPai
     let certified = x509_parser::parse_x509_certificate(&authority.certificate)
         .map_err(KeyError::unusable)?
         .1;
+
     if certified.public_key().raw != key.subject_public_key_info() {
         return Err(KeyError::unusable(
             "the CA's private key does not match its certificate",
         ));
     }
+
     Ok(Issuer::new(params(&key), key))
 }
 
@@ -83,8 +86,11 @@ fn params(key: &KeyPair) -> CertificateParams {
             hex::encode(&Fingerprint::of(key.der_bytes()).0[..8])
         ),
     );
+
     params.not_before = date_time_ymd(2020, 1, 1);
     params.not_after = date_time_ymd(2099, 12, 31);
+
+    // This CA signs only the certificates of nodes, and never another CA.
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params

@@ -53,6 +53,7 @@ pub(crate) fn issue(
         .collect();
     names.sort();
     names.dedup();
+
     let mut params = CertificateParams::new(names).map_err(KeyError::unusable)?;
     let uri = format!(
         "labkeeper://{}/node/{}",
@@ -66,19 +67,24 @@ pub(crate) fn issue(
         DnType::CommonName,
         format!("Labkeeper node {}", subject.node),
     );
+
     params.not_before =
         date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds(now).saturating_sub(BACKDATED_S));
     params.not_after = params.not_before + Duration::from_secs(VALID_S);
+
     // By default the serial number is derived from the key, which never changes. Firefox refuses a
     // second certificate with the same serial number.
     params.serial_number = Some(random::<16>()?.to_vec().into());
+
     params.is_ca = IsCa::ExplicitNoCa;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    // A node presents the same certificate when it calls another node.
     params.extended_key_usages = vec![
         ExtendedKeyUsagePurpose::ServerAuth,
         ExtendedKeyUsagePurpose::ClientAuth,
     ];
     params.use_authority_key_identifier_extension = true;
+
     let key = KeyPair::try_from(subject.key).map_err(KeyError::unusable)?;
     Ok(params
         .signed_by(&key, &authority::issuer(ca)?)
@@ -123,9 +129,11 @@ impl Claims {
                     .ok(),
                 _ => None,
             });
+
         let validity = certificate.validity();
         let [from_s, until_s] = [validity.not_before, validity.not_after]
             .map(|time| u64::try_from(time.timestamp()).unwrap_or(0));
+
         Some(Self {
             node,
             key: Fingerprint::of(certificate.public_key().raw),

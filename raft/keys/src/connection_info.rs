@@ -62,6 +62,7 @@ impl ConnectionFlags {
     }
 
     pub(crate) fn poll_closed(&self, cx: &Context<'_>) -> Poll<()> {
+        // The waker is registered before the check, so that a close between the two is not missed.
         self.task.register(cx.waker());
         if self.is_closed() {
             Poll::Ready(())

@@ -18,6 +18,7 @@ pub(crate) fn encrypt(key: &[u8], name: &str, secret: &[u8]) -> Result<Vec<u8>, 
         )
         .ok()
     });
+
     encrypted
         .map(|()| [&nonce[..], &buffer].concat())
         .ok_or_else(|| KeyError::unusable("the encryption key for secrets is corrupt"))

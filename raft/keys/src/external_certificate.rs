@@ -46,12 +46,15 @@ impl ExternalCertificate {
     /// # Errors
     /// Fails as [`Self::open`] does. The previous certificate then stays in use.
     pub fn reload(&self) -> Result<(), KeyError> {
+        // The files are read before the lock is taken, because handshakes need that lock.
         let pair = read(&self.certificate, &self.key)?;
+
         let mut served = self.served.lock();
         if served.0.cert != pair.cert {
             tracing::info!(file = %self.certificate.display(), "loaded a new certificate for the web UI");
             *served = (pair.clone(), tls::for_clients(pair, tls::HTTP1));
         }
+
         Ok(())
     }
 
@@ -100,6 +103,7 @@ fn read(certificate: &Path, key: &Path) -> Result<Arc<CertifiedKey>, KeyError> {
             format!("listen.{name} = {}: {cause}", path.display()),
         )
     };
+
     let chain =
         CertificateDer::pem_file_iter(certificate).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let chain = chain.map_err(|error| unusable("http_cert", certificate, &error))?;
@@ -110,6 +114,7 @@ fn read(certificate: &Path, key: &Path) -> Result<Arc<CertifiedKey>, KeyError> {
             &"the file contains no certificate in PEM form",
         ));
     }
+
     let text = std::fs::read(key).map_err(|error| unusable("http_key", key, &error))?;
     let private_key = PrivateKeyDer::from_pem_slice(&text).map_err(|_| {
         unusable(
@@ -118,6 +123,7 @@ fn read(certificate: &Path, key: &Path) -> Result<Arc<CertifiedKey>, KeyError> {
             &"the file contains no PEM key without a passphrase",
         )
     })?;
+
     let pair = CertifiedKey::from_der(chain, private_key, &PROVIDER);
     pair.map(Arc::new).map_err(|error| {
         unusable(

@@ -22,6 +22,7 @@ impl HostPairing {
     pub fn generate() -> Result<Self, KeyError> {
         let (host_certificate, host_key) = self_signed("Labkeeper driver host")?;
         let (site_certificate, site_key) = self_signed("Labkeeper site of a driver host")?;
+
         let site = format!("{host_certificate}{site_certificate}{site_key}");
         Ok(Self {
             host: format!("{host_certificate}{host_key}"),
@@ -37,6 +38,7 @@ fn self_signed(name: &str) -> Result<(String, String), KeyError> {
     let key = generate_key()?;
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, name);
+
     Ok((
         params.self_signed(&key).map_err(KeyError::unusable)?.pem(),
         key.serialize_pem(),

@@ -73,6 +73,7 @@ impl FromStr for JoinCode {
     /// a long string.
     fn from_str(text: &str) -> Result<Self, KeyError> {
         let garbled = |message: String| KeyError::new(ErrorCode::JoinCodeGarbled, message);
+
         let text = text
             .split_whitespace()
             .collect::<String>()
@@ -80,16 +81,19 @@ impl FromStr for JoinCode {
         let digits = text
             .strip_prefix(PREFIX)
             .ok_or_else(|| garbled(format!("the code does not begin with {PREFIX}")))?;
+
         let count = digits.chars().count();
         if count != DIGITS {
             return Err(garbled(format!(
                 "the code has {count} characters after {PREFIX}, not {DIGITS}"
             )));
         }
+
         let parse_16_bytes = |at: usize| <[u8; 16]>::from_hex(digits.get(at..at + 32)?).ok();
         let code = parse_16_bytes(0)
             .zip(parse_16_bytes(32))
             .map(|(secret, pin)| Self { secret, pin });
+        // Formatting the code again checks its checksum.
         code.filter(|code| code.to_string() == text).ok_or_else(|| {
             garbled("a character of the code is wrong: its checksum does not match".into())
         })

@@ -117,12 +117,15 @@ impl ConnectionTable {
                 .pop_first()
                 .and_then(|(_, id)| state.open.get(&id))
         {
+            // The entry stays in `open` until its socket is closed, because it holds a descriptor
+            // until then.
             oldest.flags.close();
             let port = self.port;
             let max = self.limit.per_port;
             let from = oldest.from;
             self.limit.report(Some(port), format!("port {port} has reached its limit of {max} connections, and closed an idle one from {from}"));
         }
+
         state.tick += 1;
         let id = state.tick;
         state.open.insert(
@@ -136,6 +139,7 @@ impl ConnectionTable {
             },
         );
         state.idle.insert(id, id);
+
         Slot {
             table: self.clone(),
             id,
@@ -157,6 +161,7 @@ impl Slot {
         let Some(entry) = state.open.remove(&self.id) else {
             return;
         };
+
         state.idle.remove(&entry.idle_since);
         state.busy -= usize::from(entry.requests > 0);
     }
@@ -166,9 +171,13 @@ impl Slot {
             limit, port, state, ..
         } = &*self.table;
         let state = &mut *state.lock();
+
+        // A connection without an entry is exempt from the limit.
         let Some(entry) = state.open.get_mut(&self.id) else {
             return Ok(ActiveRequest::default());
         };
+
+        // The limit counts connections, so a further request on a busy one is always admitted.
         if entry.requests == 0 {
             let max = limit.per_port / 4 * 3;
             if state.busy >= max {
@@ -181,9 +190,11 @@ impl Slot {
                 );
                 return Err(problem);
             }
+
             state.busy += 1;
             state.idle.remove(&entry.idle_since);
         }
+
         entry.requests += 1;
         Ok(ActiveRequest(Some(self.clone())))
     }
@@ -207,10 +218,12 @@ impl Drop for ActiveRequest {
         let Some(Slot { table, id }) = &self.0 else {
             return;
         };
+
         let state = &mut *table.state.lock();
         let Some(entry) = state.open.get_mut(id) else {
             return;
         };
+
         entry.requests -= 1;
         if entry.requests == 0 {
             state.busy -= 1;

@@ -30,6 +30,7 @@ pub fn lock(keys: &SiteKeys, passphrase: &str) -> Result<Vec<u8>, KeyError> {
             format!("the passphrase has fewer than {CHARS_MIN} characters"),
         ));
     }
+
     let salt = random::<SALT_BYTES>()?;
     Ok([
         &salt[..],
@@ -49,6 +50,7 @@ pub fn unlock(locked: &[u8], passphrase: &str) -> Result<SiteKeys, KeyError> {
             "this passphrase does not decrypt the keys",
         )
     };
+
     let (salt, ciphertext) = locked.split_first_chunk().ok_or_else(wrong_passphrase)?;
     let plaintext = encryption::decrypt(&derive(passphrase, salt)?, PURPOSE, ciphertext)
         .ok_or_else(wrong_passphrase)?;
@@ -58,6 +60,7 @@ pub fn unlock(locked: &[u8], passphrase: &str) -> Result<SiteKeys, KeyError> {
 fn derive(passphrase: &str, salt: &[u8; SALT_BYTES]) -> Result<[u8; 32], KeyError> {
     let mut key = [0; 32];
     let params = Params::new(MEMORY_KIB, PASSES, 1, None).map_err(KeyError::unusable)?;
+
     let derived = Argon2::new(Algorithm::Argon2id, Version::V0x13, params).hash_password_into(
         passphrase.as_bytes(),
         salt,

@@ -79,6 +79,7 @@ impl Port {
     ) -> Self {
         let (sender, established) = mpsc::channel(ESTABLISHED_MAX);
         let mut listening = JoinSet::new();
+
         if let Some(admin) = admin {
             let sender = sender.clone();
             let limit = limit.clone();
@@ -90,6 +91,7 @@ impl Port {
                 {}
             });
         }
+
         listening.spawn(listen(listener, keyring, purpose, limit, sender));
         Self {
             established,
@@ -124,6 +126,7 @@ async fn accept_with_retry<T, F: Future<Output = io::Result<T>>>(
     loop {
         match accept().await {
             Ok(accepted) => return accepted,
+            // The client has given up. That says nothing about the port, so no pause is needed.
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
             Err(error) => {
                 limit.report(None, format!("connections cannot be accepted: {error}"));
@@ -144,30 +147,41 @@ async fn listen(
         limit.clone(),
         listener.local_addr().map_or(0, |address| address.port()),
     );
+
     let mut members = HandshakeQueue::new();
     let mut others = HandshakeQueue::new();
+
     loop {
         let descriptor = table.reserve().await;
         let (tcp, from) = accept_with_retry(&limit, || listener.accept()).await;
+
+        // A socket for both IP versions reports an IPv4 client with an IPv6 address. The canonical
+        // form can be compared with the addresses of members.
         let from = SocketAddr::new(from.ip().to_canonical(), from.port());
         // Without `TCP_NODELAY`, a small response waits 40 ms for the acknowledgement of the
         // previous one.
         let _ = tcp.set_nodelay(true);
+
         let mut info = ConnectionInfo::new(Some(from), Transport::Plaintext);
+        // A local client that calls one of the host's own addresses has that address as its source.
         info.same_host |= tcp
             .local_addr()
             .is_ok_and(|to| to.ip().to_canonical() == from.ip());
+
         let slot = SlotOwner(table.add(descriptor, info.flags.clone(), from.ip()));
         info.slot = Some(slot.0.clone());
+
         if !keyring.accepts_tls(purpose) {
             let _ = sender.send(Connection::new(tcp, info, Some(slot))).await;
             continue;
         }
+
         let queue = if keyring.has_member_at(from.ip()) {
             &mut members
         } else {
             &mut others
         };
+
         let keyring = keyring.clone();
         let sender = sender.clone();
         queue.spawn(from.ip(), |limits| async move {
@@ -177,6 +191,7 @@ async fn listen(
                 () = handshake_timeout() => Err(io::ErrorKind::TimedOut.into()),
                 () = std::future::poll_fn(|cx| flags.poll_closed(cx)) => return,
             };
+
             match established {
                 Ok(connection) => drop(sender.send(connection).await),
                 Err(error) => {
@@ -208,16 +223,21 @@ async fn negotiate(
     if first != [HANDSHAKE] {
         return Ok(Connection::new(tcp, info, Some(slot)));
     }
+
+    // The permits are taken after the first byte, so that a silent connection holds none. The
+    // address comes first, so that one address cannot hold the queue's permits while it waits.
     let _permits = (
         limits.per_address.acquire().await,
         limits.per_queue.acquire().await,
     );
+
     let local_ip = tcp.local_addr()?.ip().to_canonical();
     let started = LazyConfigAcceptor::new(Acceptor::default(), tcp).await?;
     let config = keyring.server_config(purpose, started.client_hello().server_name(), local_ip);
     let stream = started
         .into_stream(config.ok_or_else(|| io::Error::other("this node has no certificate"))?)
         .await?;
+
     info.transport = Transport::Tls;
     if let Some([certificate, ..]) = stream.get_ref().1.peer_certificates() {
         keyring.identify_client(certificate, &mut info);
@@ -225,6 +245,7 @@ async fn negotiate(
     if matches!(info.transport, Transport::Member(_)) {
         info.exempt_from_limit();
     }
+
     Ok(Connection::new(TlsStream::from(stream), info, Some(slot)))
 }
 
@@ -256,13 +277,18 @@ impl HandshakeQueue {
         from: IpAddr,
         handshake: impl FnOnce(HandshakeLimits) -> F,
     ) {
+        // A `JoinSet` keeps each finished task until its result is taken.
         while self.tasks.try_join_next().is_some() {}
         self.pending.retain(|(.., task)| !task.is_finished());
+
         if self.pending.len() >= WAITING_MAX
             && let Some((.., oldest)) = self.pending.pop_front()
         {
             oldest.abort();
         }
+
+        // The pending connections of one address share a semaphore, which ends with the last of
+        // them.
         let limits = match self.pending.iter().find(|(address, ..)| *address == from) {
             Some((_, limits, _)) => limits.clone(),
             None => HandshakeLimits {
@@ -270,6 +296,7 @@ impl HandshakeQueue {
                 per_queue: self.handshakes.clone(),
             },
         };
+
         self.pending
             .push_back((from, limits.clone(), self.tasks.spawn(handshake(limits))));
     }

@@ -60,6 +60,7 @@ impl Route {
     ) -> (Endpoint, ServiceFn<impl FnMut(Uri) -> Connecting + use<>>) {
         let route = self.clone();
         let connect_timeout = endpoint.get_connect_timeout().unwrap_or(CONNECT_TIMEOUT);
+
         let connector = tower::service_fn(move |uri: Uri| -> Connecting {
             let route = route.clone();
             Box::pin(async move {
@@ -68,6 +69,7 @@ impl Route {
                     .map(TokioIo::new)
             })
         });
+
         (
             endpoint.connect_timeout(connect_timeout.saturating_mul(2)),
             connector,
@@ -81,11 +83,13 @@ impl Route {
             Self::Tls(tls) => Some(tls),
             Self::Node(keyring) => keyring.peer_tls(),
         };
+
         let tcp = dial(
             uri.authority().map_or("", |address| address.as_str()),
             connect_timeout,
         )
         .await?;
+
         Ok(match tls {
             Some(tls) => Box::new(TlsStream::from(tls.handshake(tcp).await?)),
             None => Box::new(tcp),
@@ -99,6 +103,7 @@ async fn dial(address: &str, connect_timeout: Duration) -> io::Result<TcpStream>
     let addresses = resolver::resolve(address, connect_timeout).await?;
     let timeout_per_address =
         connect_timeout / u32::try_from(addresses.len().max(1)).unwrap_or(u32::MAX);
+
     let mut failure = io::ErrorKind::AddrNotAvailable.into();
     for address in addresses {
         match timeout(timeout_per_address, TcpStream::connect(address))
@@ -109,6 +114,7 @@ async fn dial(address: &str, connect_timeout: Duration) -> io::Result<TcpStream>
             Err(error) => failure = error,
         }
     }
+
     Err(failure)
 }
 
@@ -126,6 +132,7 @@ pub async fn fetch_unverified_ca(address: &str) -> io::Result<Ca> {
             .await
     })
     .await??;
+
     let ca = stream.get_ref().1.peer_certificates().and_then(<[_]>::last);
     ca.cloned()
         .map(Ca)

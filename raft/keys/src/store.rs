@@ -21,6 +21,7 @@ pub(crate) fn read(data_dir: &Path) -> Result<Option<KeyringRecord>, KeyError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         read => read.map_err(|error| KeyError::at(&path, error))?,
     };
+
     let verified = bytes
         .split_first_chunk()
         .filter(|(crc, rest)| u32::from_le_bytes(**crc) == crc32fast::hash(rest));
@@ -37,6 +38,7 @@ pub(crate) fn write(
 ) -> Result<(), KeyError> {
     let folder = data_dir.join(FOLDER);
     let bytes = record.encode_to_vec();
+
     let write = || {
         files::create_dir(&folder)?;
         fs::set_permissions(&folder, Permissions::from_mode(0o700))?;
@@ -45,6 +47,7 @@ pub(crate) fn write(
         if let Some(ca) = ca {
             files::write_private(&folder.join("ca.crt"), &[ca.pem().as_bytes()])?;
         }
+
         files::write_private(
             &folder.join("ring"),
             &[&crc32fast::hash(&bytes).to_le_bytes(), &bytes],

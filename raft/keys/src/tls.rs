@@ -71,14 +71,17 @@ impl Tls {
         let builder = builder
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(PinnedCaVerifier(pins)));
+
         let mut config = match identity {
             Some(identity) => {
                 builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
             }
             None => builder.with_no_client_auth(),
         };
+
         config.alpn_protocols = protocols(HTTP2);
         config.resumption = Resumption::disabled();
+
         Self {
             config: Arc::new(config),
             name: NODE_NAME,
@@ -134,10 +137,12 @@ pub(crate) fn for_nodes(identity: Arc<CertifiedKey>) -> Arc<ServerConfig> {
     let mut config = builder
         .with_client_cert_verifier(Arc::new(AnyKeyVerifier))
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
+
     config.alpn_protocols = protocols(HTTP2);
     // Disable session resumption, so that every connection proves possession of its key.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
+
     Arc::new(config)
 }
 
@@ -149,6 +154,7 @@ pub(crate) fn for_clients(identity: Arc<CertifiedKey>, alpn: &[&str]) -> Arc<Ser
     let mut config = builder
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
+
     config.alpn_protocols = protocols(alpn);
     Arc::new(config)
 }
@@ -167,6 +173,7 @@ pub(crate) fn has_signed(ca: &CertificateDer<'_>, certificate: &CertificateDer<'
     ) else {
         return false;
     };
+
     let valid_from = UnixTime::since_unix_epoch(Duration::from_secs(claims.from_s));
     verify_server_cert_signed_by_trust_anchor(
         &parsed,

@@ -43,14 +43,19 @@ impl LoadedKeys {
             .map(Ca::of)
             .map(|ca| (ca.fingerprint(), ca))
             .collect();
+
         let chain = match trusted.first() {
+            // A client knows only the CA's fingerprint, so the chain must include the CA's
+            // certificate.
             Some((_, ca)) => vec![record.certificate.clone(), ca.0.to_vec()],
             None => vec![certificate::self_signed(&record.key)?],
         };
+
         let key = Claims::of(&chain[0])
             .ok_or_else(|| KeyError::unusable("the node's certificate cannot be read"))?
             .key;
         let identity = tls::certified(chain, &record.key)?;
+
         Ok(Self {
             client_tls: Tls::new(
                 trusted
@@ -91,6 +96,7 @@ impl Keyring {
     /// Returns the client configuration for calls to other nodes, or `None` if they do not use TLS.
     pub fn peer_tls(&self) -> Option<Tls> {
         let loaded = self.loaded();
+
         loaded
             .record
             .site
@@ -159,6 +165,9 @@ impl Keyring {
                 let requested = name
                     .and_then(|name| ServerName::try_from(name).ok())
                     .unwrap_or_else(|| local_ip.into());
+
+                // Without site keys, the external certificate is the only one, whatever name is
+                // requested.
                 match self
                     .external_certificate()
                     .filter(|external| loaded.is_none() || external.is_valid_for(&requested))
@@ -181,6 +190,7 @@ impl Keyring {
             return;
         };
         info.key = Some(claims.key);
+
         let loaded = self.loaded();
         let signer = loaded
             .trusted

@@ -69,6 +69,7 @@ impl Keyring {
                 ..Default::default()
             },
         };
+
         Ok(Self(Arc::new(Inner {
             data_dir: data_dir.to_owned(),
             names,
@@ -125,8 +126,10 @@ impl Keyring {
     /// the fingerprint to a site.
     pub fn persist_key(&self) -> Result<Fingerprint, KeyError> {
         if store::read(&self.0.data_dir)?.is_none() {
+            // Even an empty change writes the record.
             self.change(|_| Ok(()))?;
         }
+
         Ok(self.key())
     }
 
@@ -135,6 +138,7 @@ impl Keyring {
     pub fn generate_ca(&self) -> Result<Fingerprint, KeyError> {
         let generated = authority::generate()?;
         let fingerprint = Fingerprint::of(&generated.certificate);
+
         self.import_site_keys(SiteKeys {
             authorities: vec![generated],
             ..Default::default()
@@ -156,10 +160,12 @@ impl Keyring {
 
     /// Stores keys from another node. Their CAs are not trusted until a [`Policy`] lists them.
     pub fn import_site_keys(&self, shared: SiteKeys) -> Result<(), KeyError> {
+        // A CA that cannot sign is refused now, before a policy can depend on it.
         shared
             .authorities
             .iter()
             .try_for_each(|shared| authority::issuer(shared).map(drop))?;
+
         self.change(|record| {
             for authority in shared.authorities {
                 add_once(&mut record.spare, authority);
@@ -213,17 +219,22 @@ impl Keyring {
                     "this node has not received the site's keys yet",
                 )
             })?;
+
             let site = record.site.get_or_insert_default();
             site.step = policy.step;
             site.speaks_tls = policy.speaks_tls;
             site.members_only = policy.members_only;
+
             if wanted.is_empty() {
                 return Ok(());
             }
+
             let previous_cas = std::mem::replace(&mut site.authorities, wanted);
             let is_certificate_current = previous_cas.first() == site.authorities.first()
                 && record.node_id == node.0
                 && record.site_id == site_id;
+
+            // A dropped CA is removed here too, so that its private key is not kept.
             record
                 .spare
                 .retain(|spare| !site.authorities.contains(spare) && !previous_cas.contains(spare));
@@ -233,6 +244,7 @@ impl Keyring {
             {
                 add_once(&mut site.retired_seals, dropped.seal);
             }
+
             record.site_id = site_id.to_vec();
             record.node_id = node.0;
             if is_certificate_current {
@@ -248,6 +260,7 @@ impl Keyring {
         if self.loaded().record.site.is_none() && !self.is_entering() {
             return Ok(());
         }
+
         self.change(|record| {
             *record = KeyringRecord {
                 key: std::mem::take(&mut record.key),
@@ -292,12 +305,15 @@ impl Keyring {
             .site
             .as_ref()
             .ok_or_else(KeyError::no_site_keys)?;
+
+        // A secret in the log may be older than the last rotation, so retired keys are tried too.
         let mut keys = site
             .authorities
             .iter()
             .map(|authority| &authority.seal)
             .chain(&site.retired_seals);
         let decrypted = keys.find_map(|key| encryption::decrypt(key, name, encrypted));
+
         decrypted.ok_or_else(|| {
             KeyError::new(
                 ErrorCode::SealedByOther,
@@ -315,14 +331,18 @@ impl Keyring {
         change: impl FnOnce(&mut KeyringRecord) -> Result<(), KeyError>,
     ) -> Result<(), KeyError> {
         let _one_at_a_time = self.0.changing.lock();
+
+        // The change works on a copy, so that a failure leaves the keys in use as they are.
         let mut record = self.loaded().record.clone();
         change(&mut record)?;
         let loaded = LoadedKeys::of(record)?;
+
         store::write(
             &self.0.data_dir,
             &loaded.record,
             loaded.trusted.first().map(|(_, ca)| ca),
         )?;
+
         *self.0.loaded.write() = Arc::new(loaded);
         Ok(())
     }
@@ -334,6 +354,7 @@ impl Keyring {
             names: &self.0.names,
             key: &record.key,
         };
+
         record.certificate = certificate::issue(signer(record)?, &subject, now)?;
         record.names.clone_from(&self.0.names);
         Ok(())

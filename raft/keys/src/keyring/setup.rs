@@ -39,14 +39,17 @@ impl Keyring {
             },
             now,
         )?;
+
         let code = JoinCode::new(Fingerprint::of(&authority.certificate))?;
         let server_config = tls::for_clients(
             tls::certified(vec![certificate, authority.certificate], &key)?,
             tls::HTTP2,
         );
+
         let path = self.0.data_dir.join(SETUP_CODE);
         files::write_private(&path, &[format!("{code}\n").as_bytes()])
             .map_err(|error| KeyError::at(&path, error))?;
+
         *self.0.setup.write() = Some(Setup {
             server_config,
             code: code.hash(),
