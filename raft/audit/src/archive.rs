@@ -49,6 +49,7 @@ impl Queue {
             self.complete
                 .push_back(Arc::new(std::mem::take(&mut self.tail)));
         }
+
         if self.complete.len() > QUEUE_BLOCKS_MAX {
             self.complete.pop_front();
         }
@@ -80,19 +81,26 @@ impl Archive {
         let (Some(data_dir), Some(site_id)) = (self.data_dir.get(), machine.site_id()) else {
             return;
         };
+
         self.dir.get_or_init(|| data_dir.join(dir_name(site_id)));
+
         let mut queue = self.queue.lock();
         let (mut hash_before, entries) = machine.audit_after(queue.last);
         for entry in entries {
+            // An installed snapshot can skip entries, and the entries of a block must be
+            // consecutive.
             if entry.number != queue.last + 1 {
                 queue.close_tail();
             }
+
             if queue.tail.entries.is_empty() {
                 queue.tail.hash_before = hash_before;
             }
+
             hash_before = entry.hash.unwrap_or(GENESIS);
             queue.last = entry.number;
             queue.tail.entries.push(entry);
+
             if queue.last.is_multiple_of(BLOCK_ENTRIES) {
                 queue.close_tail();
             }
@@ -116,15 +124,18 @@ impl Archive {
         if let Some(store) = &*slot {
             return Ok(Arc::clone(store));
         }
+
         let dir = self
             .dir
             .get()
             .ok_or_else(|| io::Error::other("this node belongs to no site"))?
             .with_extension(extension);
+
         let store = Arc::new(Store::at(&dir)?);
         if let Some(first) = saved_first_entry(&dir) {
             store.change_index(|index| index.note_number(first));
         }
+
         *slot = Some(Arc::clone(&store));
         Ok(store)
     }
@@ -136,9 +147,11 @@ impl Archive {
         else {
             return Ok(());
         };
+
         if saved_first_entry(dir) == Some(first) {
             return Ok(());
         }
+
         let text = format!(
             "{} {first}\n",
             dir.file_name().unwrap_or_default().to_string_lossy()
@@ -160,6 +173,7 @@ impl Archive {
 
     fn write_spare(&self) -> io::Result<()> {
         let spare = self.open_once(&self.spare, "spare")?;
+
         let blocks = self.queue.lock().complete.clone();
         blocks.iter().try_for_each(|block| spare.add(block))?;
         spare.delete_before(spare.index().start_for_budget(SPARE_BYTES_MAX))
@@ -169,20 +183,25 @@ impl Archive {
         let blocks = self.queue.lock().complete.clone();
         for block in blocks {
             self.store()?.add_committed(&block)?;
+            // A block leaves the queue only after it is written, so that a view always has it. It
+            // is found by identity, because the queue may have changed during the write.
             self.queue
                 .lock()
                 .complete
                 .retain(|queued| !Arc::ptr_eq(queued, &block));
         }
+
         Ok(())
     }
 
     /// Returns the audit log that ends with the entries of a state. May wait for the disk. If the
     /// directory cannot be opened, the view has only the entries in memory.
     pub fn view(&self, state: Block) -> View {
+        // The state still has every entry, so the disk is not needed.
         if state.first() == 1 {
             return View::of_state(state);
         }
+
         // A block enters the index before it leaves the queue, so the queue must be read first.
         let queued = self.queue.lock().complete.iter().cloned().collect();
         View::new(self.store().ok(), queued, state)

@@ -27,6 +27,7 @@ pub fn find_in(parent: &Path) -> io::Result<Vec<PathBuf>> {
     let named = entries
         .iter()
         .filter(|entry| entry.file_name().to_string_lossy().starts_with(DIR_PREFIX));
+
     Ok(named
         .map(std::fs::DirEntry::path)
         .filter(|path| path.is_dir())
@@ -39,15 +40,19 @@ impl Store {
     pub fn copy_from(&self, source: &Self, last: u64) -> io::Result<()> {
         let files = source.index();
         let mut result = Ok(());
+
+        // The newest file comes first, so that each file is checked against its successor.
         for header in files.headers().rev().filter(|header| header.last <= last) {
             if self.index().missing(header.first, header.last).is_empty() {
                 continue;
             }
+
             match source.read_verified(header) {
                 Ok(block) => self.add(&block)?,
                 Err(error) => result = Err(invalid(format!("{}: {error}", file::name(header)))),
             }
         }
+
         result
     }
 
@@ -55,13 +60,16 @@ impl Store {
     pub fn import(&self, source: &Self) -> io::Result<()> {
         let own = self.index();
         let other = source.index();
+
         let known: BTreeSet<&Vec<u8>> = own
             .headers()
             .flat_map(|header| [&header.hash_before, &header.last_hash])
             .collect();
         let shared = other
             .headers()
+            // Entries without hashes end in `GENESIS` in every chain, so that value proves nothing.
             .rfind(|header| header.last_hash != GENESIS && known.contains(&header.last_hash));
+
         self.copy_from(source, shared.map_or(0, |header| header.last))
     }
 
@@ -69,6 +77,7 @@ impl Store {
     pub fn check_sample(&self, count: u64, seed: u64) -> io::Result<()> {
         let index = self.index();
         let step = (index.files.len() as u64).div_ceil(count.max(1));
+
         for (header, _) in index
             .headers()
             .rev()
@@ -77,12 +86,14 @@ impl Store {
         {
             self.check(header)?;
         }
+
         Ok(())
     }
 
     /// Imports all archive directories in `parent`. Returns a text for each one that has failed.
     pub fn import_all(&self, parent: &Path) -> Vec<String> {
         let import = |dir: &PathBuf| Self::at(dir).and_then(|source| self.import(&source));
+
         match find_in(parent) {
             Ok(dirs) => dirs
                 .iter()
@@ -103,6 +114,7 @@ impl Store {
     /// Names the first file that is damaged.
     pub fn verify_up_to(&self, state: &Block) -> io::Result<Option<Numbers>> {
         let index = self.index();
+
         let shared = index.headers().rfind(|header| {
             state
                 .hash_at(header.last)
@@ -111,10 +123,12 @@ impl Store {
         let Some(last) = shared.map(|header| header.last) else {
             return Ok(None);
         };
+
         for header in index.headers().take_while(|header| header.last <= last) {
             self.read_verified(header)
                 .map_err(|error| invalid(format!("{}: {error}", file::name(header))))?;
         }
+
         Ok(index.expected_from().map(|first| first..=last))
     }
 }

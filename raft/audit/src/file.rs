@@ -66,6 +66,7 @@ pub(crate) fn header_of(block: &Block) -> Header {
             .cloned()
             .collect()
     };
+
     Header {
         first: block.first(),
         last: block.last(),
@@ -81,16 +82,19 @@ pub(crate) fn header_of(block: &Block) -> Header {
 
 pub(crate) fn encode(block: &Block) -> io::Result<Vec<u8>> {
     let header = header_of(block).encode_to_vec();
+
     let mut bytes = MAGIC.to_vec();
     bytes.extend(u32::try_from(header.len()).map_err(invalid)?.to_le_bytes());
     bytes.extend(crc32fast::hash(&header).to_le_bytes());
     bytes.extend(header);
+
     // Each record is freed before the next one is built, which is much cheaper for the allocator
     // than a whole `AuditFileBody`.
     let mut body = Vec::<u8>::new();
     for entry in &block.entries {
         prost::encoding::message::encode(ENTRIES_FIELD, &record::to_wire(entry), &mut body);
     }
+
     let mut encoder = GzEncoder::new(bytes, Compression::fast());
     encoder.write_all(&body)?;
     encoder.finish()
@@ -102,6 +106,7 @@ pub fn decode_header(bytes: &[u8]) -> Option<(Header, &[u8])> {
     let (crc, rest) = rest.split_first_chunk::<4>()?;
     let (encoded, body) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
     let header = Header::decode(encoded).ok()?;
+
     let has_valid_numbers = header.first > 0
         && header.last < u64::MAX / 2
         && header.last.checked_sub(header.first)? < BLOCK_ENTRIES;
@@ -116,11 +121,14 @@ pub fn decode_header(bytes: &[u8]) -> Option<(Header, &[u8])> {
 pub fn decode(bytes: &[u8]) -> io::Result<Block> {
     let (header, compressed) =
         decode_header(bytes).ok_or_else(|| invalid("its header is damaged"))?;
+
     let mut body = Vec::new();
+    // The limit keeps a damaged file from filling the memory.
     GzDecoder::new(compressed)
         .take(BYTES_MAX)
         .read_to_end(&mut body)
         .map_err(invalid)?;
+
     let records = v1::AuditFileBody::decode(body.as_slice())
         .map_err(invalid)?
         .entries;
@@ -128,6 +136,7 @@ pub fn decode(bytes: &[u8]) -> io::Result<Block> {
         .into_iter()
         .map(|entry| record::from_wire(entry).map(Arc::new))
         .collect();
+
     let hash_before = record::hash("hash_before", &header.hash_before)
         .map_err(invalid)?
         .unwrap_or(GENESIS);
@@ -135,6 +144,8 @@ pub fn decode(bytes: &[u8]) -> io::Result<Block> {
         hash_before,
         entries: entries.map_err(invalid)?,
     };
+
+    // Queries skip files by their headers, so a wrong header would hide entries.
     if header_of(&block) == header {
         Ok(block)
     } else {

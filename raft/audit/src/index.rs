@@ -80,9 +80,11 @@ impl Index {
     /// purpose, oldest first.
     pub fn missing(&self, first: u64, last: u64) -> Vec<Numbers> {
         let mut next = first.max(self.start);
+        // A file that begins before `next` may contain it.
         let from = self
             .newest_in(next, next)
             .map_or(next, |header| header.first);
+
         let mut missing = Vec::new();
         for (_, (header, _)) in self
             .files
@@ -92,6 +94,7 @@ impl Index {
             missing.push(next..=header.first - 1);
             next = header.last + 1;
         }
+
         missing.push(next..=last);
         missing.retain(|numbers| !numbers.is_empty());
         missing

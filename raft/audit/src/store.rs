@@ -53,6 +53,7 @@ fn ignore_not_found(result: io::Result<()>) -> io::Result<()> {
 fn read_start(folder: &dyn Folder, name: &str, bytes_max: u64) -> io::Result<(Vec<u8>, u64)> {
     let file = folder.find(name)?.ok_or(io::ErrorKind::NotFound)?;
     let size = file.size()?;
+
     let mut bytes = vec![0; usize::try_from(size.min(bytes_max)).map_err(invalid)?];
     file.read(&mut bytes, 0)?;
     Ok((bytes, size))
@@ -77,16 +78,23 @@ impl Store {
     pub(crate) fn open(folder: impl Folder) -> io::Result<Self> {
         let mut index = Index::default();
         let mut names = folder.names()?;
+        // The order of a listing is arbitrary. Of two overlapping files, the same one must win at
+        // every start.
         names.sort();
+
         for name in names {
             index.start = index.start.max(parse_start(&name).unwrap_or(0));
+
             let Some(first) = name
                 .split_once('-')
                 .and_then(|(first, _)| first.parse::<u64>().ok())
             else {
                 continue;
             };
+
+            // This comes before the checks, so that the entries of a damaged file count as missing.
             index.note_number(first);
+
             let (bytes, size) = match read_start(&folder, &name, file::HEADER_BYTES_MAX) {
                 Err(error) if is_damage(&error) => continue,
                 result => result?,
@@ -94,10 +102,12 @@ impl Store {
             let Some((header, _)) = file::decode_header(&bytes) else {
                 continue;
             };
+
             if file::name(&header) == name && index.newest_in(first, header.last).is_none() {
                 index.files.insert(first, (Arc::new(header), size));
             }
         }
+
         Ok(Self {
             folder: Box::new(folder),
             index: Mutex::new(Arc::new(index)),
@@ -124,6 +134,7 @@ impl Store {
         if file::decode_header(&bytes).is_none_or(|(found, _)| found != *header) {
             return Err(invalid("its header has changed"));
         }
+
         file::decode(&bytes)
     }
 
@@ -184,12 +195,14 @@ impl Store {
             .files
             .get(&header.first)
             .is_some_and(|(current, _)| std::ptr::eq(Arc::as_ptr(current), header));
+
         if is_current {
             let name = file::name(header);
             tracing::warn!(code = %ErrorCode::AuditBroken, "the audit file {name} is set aside: {cause}");
             ignore_not_found(self.folder.rename(&name, &format!("{name}.damaged")))?;
             self.change_index(|index| index.files.remove(&header.first));
         }
+
         Ok(())
     }
 
@@ -205,15 +218,19 @@ impl Store {
             differs(header.last, &header.last_hash)
                 || differs(header.first - 1, &header.hash_before)
         };
+
+        // Each later file continues the wrong chain, so it is set aside too.
         let wrong: Vec<Arc<Header>> = self
             .index()
             .headers()
             .skip_while(|header| !contradicts(header))
             .cloned()
             .collect();
+
         for header in wrong.iter().rev() {
             self.set_aside(header, "it contradicts the replicated state")?;
         }
+
         self.add(block)
     }
 
@@ -225,6 +242,7 @@ impl Store {
     pub fn add(&self, block: &Block) -> io::Result<()> {
         let _writing = self.writing.lock();
         let missing = self.index().missing(block.first().max(1), block.last());
+
         // Write the newest file first, so that each file is checked against its successor.
         for numbers in missing.into_iter().rev() {
             let (oldest, mut last) = numbers.into_inner();
@@ -241,18 +259,24 @@ impl Store {
         let header = file::header_of(block);
         block.verify()?;
         self.check_link(&header)?;
+
         let bytes = file::encode(block)?;
+        // A power cut may have left this file behind, and `open` does not truncate it.
         ignore_not_found(self.folder.remove(TEMPORARY))?;
         let temporary = self.folder.open(TEMPORARY)?;
         temporary.write(&bytes, 0)?;
         temporary.sync()?;
+
         if read_start(&*self.folder, TEMPORARY, file::BYTES_MAX)?.0 != bytes {
             return Err(io::Error::other(
                 "a file reads back differently from what was written",
             ));
         }
+
         self.folder.rename(TEMPORARY, &file::name(&header))?;
         self.folder.sync_names()?;
+
+        // The index lists a file only once its name is durable.
         self.change_index(|index| {
             index.note_number(header.first);
             index
@@ -267,6 +291,7 @@ impl Store {
     pub fn delete_before(&self, start: u64) -> io::Result<()> {
         let _writing = self.writing.lock();
         let previous = self.index().start;
+
         if start > previous {
             self.folder
                 .open(&format!("{START_PREFIX}{start}"))?
@@ -275,6 +300,9 @@ impl Store {
             self.change_index(|index| index.start = start);
             ignore_not_found(self.folder.remove(&format!("{START_PREFIX}{previous}")))?;
         }
+
+        // Files before the previous start are included, because a power cut may have interrupted
+        // their deletion.
         let old: Vec<Arc<Header>> = self
             .index()
             .headers()
@@ -285,6 +313,7 @@ impl Store {
             ignore_not_found(self.folder.remove(&file::name(&header)))?;
             self.change_index(|index| index.files.remove(&header.first));
         }
+
         Ok(())
     }
 }

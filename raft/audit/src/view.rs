@@ -52,6 +52,7 @@ impl Part {
             Source::File(store, header) => Arc::new(store.load(header)?.unwrap_or_default()),
             Source::Memory(block) => Arc::clone(block),
         };
+
         Ok(
             if (block.first(), block.last()) == (self.first, self.last) {
                 block
@@ -90,10 +91,12 @@ impl View {
         let mut parts: Vec<Part> = queued.into_iter().map(Part::in_memory).collect();
         let mut expected_from = state.first();
         let mut next = 1;
+
         if let Some(store) = store {
             let index = store.index();
             expected_from = expected_from.min(index.expected_from().unwrap_or(u64::MAX));
             next = index.start();
+
             for header in index.headers() {
                 parts.push(Part {
                     first: header.first,
@@ -102,13 +105,17 @@ impl View {
                 });
             }
         }
+
         parts.sort_by_key(|part| part.first);
+        // A block can be in both the queue and a file, and the state repeats the newest entries. So
+        // the parts are trimmed until each entry is in one of them.
         parts.retain_mut(|part| {
             part.first = part.first.max(next);
             part.last = part.last.min(state.first().saturating_sub(1));
             next = next.max(part.last + 1);
             part.first <= part.last
         });
+
         parts.push(Part::in_memory(Arc::new(state)));
         Self {
             expected_from: expected_from.min(parts[0].first),
