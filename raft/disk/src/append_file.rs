@@ -48,6 +48,7 @@ impl AppendFile {
     pub fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         let end = self.end + bytes.len() as u64;
         self.file.write(bytes, self.end)?;
+
         if end > self.preallocated {
             self.preallocated = (end / self.step + 1) * self.step;
             let mut at = end;
@@ -57,6 +58,7 @@ impl AppendFile {
                 at += (PAGE.len() - page_offset) as u64;
             }
         }
+
         self.file.sync()?;
         self.end = end;
         Ok(())

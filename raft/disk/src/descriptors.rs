@@ -32,6 +32,8 @@ pub fn retry<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
             result => return result,
         }
     }
+
+    // The last attempt is outside the loop, so that its error is returned without a pause.
     open()
 }
 

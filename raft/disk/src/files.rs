@@ -34,6 +34,7 @@ fn write_with_mode(path: &Path, pieces: &[&[u8]], mode: u32) -> io::Result<()> {
         })?,
         pieces,
     )?;
+
     std::fs::rename(&temporary, path)?;
     sync_dir(parent_dir(path))
 }
@@ -57,6 +58,7 @@ fn write_and_sync(mut file: File, pieces: &[&[u8]]) -> io::Result<()> {
             file.sync_data()?;
         }
     }
+
     file.sync_all()
 }
 
@@ -79,13 +81,16 @@ pub fn write_checked(
     bytes: impl AsRef<[u8]>,
     check: impl FnOnce(&[u8]) -> io::Result<()>,
 ) -> io::Result<()> {
+    // The rename would replace a device or a pipe, such as `/dev/null`.
     if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
         return Err(io::Error::other("it is not a regular file"));
     }
+
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".part");
     // A crash may have left this file behind.
     let _ = std::fs::remove_file(&temporary);
+
     let written = write_and_sync(
         OpenOptions::new()
             .write(true)
@@ -94,12 +99,15 @@ pub fn write_checked(
             .open(&temporary)?,
         &[bytes.as_ref()],
     );
+
     // A large buffer is freed before the file is read back.
     drop(bytes);
+
     let renamed = written
         .and_then(|()| check(&std::fs::read(&temporary)?))
         .and_then(|()| std::fs::rename(&temporary, path));
     renamed.inspect_err(|_| drop(std::fs::remove_file(&temporary)))?;
+
     sync_dir(parent_dir(path))
 }
 

@@ -96,6 +96,7 @@ impl SimulatedDisk {
         } else {
             1
         };
+
         let mut survives = || match mode {
             CrashMode::Lost => false,
             CrashMode::Kept => true,
@@ -106,23 +107,28 @@ impl SimulatedDisk {
                 rng >> 63 == 0
             }
         };
+
         let mut files = Vec::with_capacity(state.files.len());
         for file in &state.files {
             let mut bytes = file.synced.clone();
+            // A file's new length reaches the disk independently of its data.
             if survives() {
                 bytes.resize(bytes.len().max(file.cached.len()), 0);
             }
+
             for (old, new) in bytes.chunks_mut(SECTOR).zip(file.cached.chunks(SECTOR)) {
                 if survives() {
                     let length = old.len().min(new.len());
                     old[..length].copy_from_slice(&new[..length]);
                 }
             }
+
             files.push(FileContents {
                 cached: bytes.clone(),
                 synced: bytes,
             });
         }
+
         let mut names = BTreeMap::new();
         for name in state
             .cached
@@ -137,6 +143,7 @@ impl SimulatedDisk {
             };
             names.extend(directory.get(name).map(|file| (name.clone(), *file)));
         }
+
         Self(Arc::new(Mutex::new(DiskState {
             files,
             cached: names.clone(),
@@ -163,6 +170,7 @@ impl Folder for SimulatedDisk {
                 number
             }
         };
+
         Ok(Arc::new(SimulatedFile(self.clone(), number)))
     }
 
@@ -214,6 +222,7 @@ impl LogFile for SimulatedFile {
         let bytes = usize::try_from(at)
             .ok()
             .and_then(|at| state.files[self.1].cached.get(at..)?.get(..buffer.len()));
+
         buffer.copy_from_slice(bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
     }
@@ -227,6 +236,7 @@ impl LogFile for SimulatedFile {
         } else {
             result
         };
+
         let at = usize::try_from(at).map_err(io::Error::other)?;
         let cached = &mut state.files[self.1].cached;
         cached.resize(cached.len().max(at + bytes.len()), 0);
@@ -237,6 +247,7 @@ impl LogFile for SimulatedFile {
     fn sync(&self) -> io::Result<()> {
         let mut state = self.0.0.lock();
         state.step()?;
+
         let file = &mut state.files[self.1];
         file.synced.clone_from(&file.cached);
         Ok(())
