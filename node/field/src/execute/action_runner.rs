@@ -45,6 +45,7 @@ impl Runner {
 
         loop {
             let is_finished = next == Next::End;
+            // The loop runs once more, so that the failure of an unsent action is still reported.
             if !is_finished && !self.should_continue() {
                 action.handle_withdrawn(clock::now());
                 next = Next::End;
@@ -85,6 +86,8 @@ impl Runner {
                 }
                 Next::Write(pause) => {
                     sleep_unless_zero(pause).await;
+                    // No frame has been sent in this phase, so a requested stop can still prevent
+                    // the action.
                     if let Some(user) = self.stop_requested_by() {
                         action.handle_call_end(CallEnd::Stopped(user), clock::now())
                     } else {
@@ -198,6 +201,8 @@ impl Runner {
         let cluster = &self.segment.context.cluster;
         let mut applied = cluster.applied();
         loop {
+            // The change is marked as seen before the state is read, so an entry that is applied in
+            // between still ends the wait.
             applied.borrow_and_update();
             let record = cluster.read(|machine| machine.command(&self.record.id).cloned());
             if record.is_some_and(|record| condition(&record)) {

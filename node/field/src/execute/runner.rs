@@ -219,6 +219,7 @@ impl Runner {
         }
 
         let outcome = match link {
+            // A stop skips the check for restarted devices, because nothing may delay it.
             Some(link) if self.is_stop => {
                 let condition = self.write_condition(value.clone(), precondition);
                 let outcome = link.write(value, deadline, condition).await;
@@ -264,6 +265,7 @@ impl Runner {
             };
 
             let _turn = handle.turn(&self.device).await;
+            // The check and the wait for the turn take time, in which a handover may have begun.
             if !self.should_continue() {
                 let reason = "this node has stopped executing the command";
                 return Err(WriteFailure::NotSubmitted(reason.into()));
@@ -289,6 +291,8 @@ impl Runner {
             };
 
             match outcome {
+                // The guard refused the write because the connection was new. Nothing was sent, so
+                // it is safe to check the device and try again.
                 Err(WriteError::NotSent(reason))
                     if !matches!(reason, NotSentReason::Driver(_)) && must_repeat() =>
                 {
@@ -320,6 +324,8 @@ impl Runner {
             return Some(Event::Refused(code, reason));
         };
 
+        // A known trip refuses the command. If it waited, it could take effect unexpectedly when
+        // the interlock recovers.
         if blocked.is_known {
             return Some(Event::Refused(ErrorCode::InterlockTripped, blocked.reason));
         }
@@ -418,10 +424,12 @@ impl Runner {
 /// Classifies a failed write for the command's job.
 pub(super) fn failure_event(error: WriteError) -> Event {
     match error {
+        // The same value would fail in the same way, so the job must not retry it.
         WriteError::NotSent(
             NotSentReason::Unencodable(message)
             | NotSentReason::Driver(DriverError::Permanent { message }),
         ) => Event::Refused(ErrorCode::WriteFailed, message),
+        // A busy device did nothing, so even an action may be sent again.
         WriteError::Refused(DriverError::Transient {
             cause: TransientCause::Busy,
             message,

@@ -141,6 +141,8 @@ impl Command<'_> {
     async fn write_step(&self, step: Value) -> Response {
         // A ramp that has started in time may take as long as it needs.
         let deadline = self.write_deadline(self.is_dispatched);
+        // The guard checks this just before the send, so a pause or a stop also holds back a step
+        // that is already queued.
         let is_running = |machine: &Machine, record: &TagCommand| {
             ramp_control(machine, record) == RampControl::Run
         };

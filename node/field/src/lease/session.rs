@@ -187,6 +187,8 @@ impl SessionTask {
                         why,
                         "this node has no valid lease: closing its connections to devices"
                     );
+                    // The wait blocks this loop on purpose. No new session may be opened while a
+                    // connection of the ended one is open.
                     self.context.lease_handle.wait_until_disconnected().await;
                 }
             }
@@ -203,6 +205,8 @@ impl SessionTask {
                 session,
                 entry,
             } => {
+                // The entry counts even if the response is too late for a lease, because the next
+                // opening must wait until this node has applied it.
                 self.lease.handle_committed(entry);
                 self.lease.handle_opened(session, sent, now);
                 if self.lease.session() == Some(session) {
@@ -297,6 +301,8 @@ impl SessionTask {
     /// Ends the session at a planned stop, so that successors need not wait for the lease to
     /// expire.
     async fn end(mut self) {
+        // Writes are refused and the connections are closed before the session ends, because that
+        // entry lets other nodes take the devices.
         let session = self.lease.close();
         self.context.lease_handle.set(&self.lease);
         self.context.lease_handle.wait_until_disconnected().await;

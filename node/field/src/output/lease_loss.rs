@@ -75,6 +75,7 @@ async fn write_and_report(segment: Arc<Segment>, outputs: Vec<LeaseLoss>) {
     };
     let (writes, ()) = tokio::join!(writes, interruptions);
 
+    // Only the end of the lease shows whether a late renewal has kept the segment on this node.
     sleep_until(lease_end).await;
     let remaining = segment.context.lease_handle.remaining_of(segment.session);
     let was_renewed = !remaining.is_zero();
@@ -188,6 +189,7 @@ fn report_drift(segment: &Segment, writes: &[SafeWrite]) {
                 continue;
             };
 
+            // A setpoint that was committed after the safe value must not be marked as lost.
             let is_same_setpoint = other_setpoint(machine, &write.tag, safe) == write.replaced;
             if is_same_setpoint {
                 let actual = safe.clone();

@@ -125,6 +125,7 @@ impl Policy {
             }
 
             let path = TagPath::new(&spec.segment, device, name);
+            // The hold after a restore is the only one that stops the policy `safe`.
             if !decided.contains(&path) && !cluster.read(|machine| machine.has_restore_hold(&path))
             {
                 policies.extend(Self::new(segment, &path, safe.clone(), None));
@@ -193,6 +194,7 @@ impl Policy {
         if Some(current.revision) == self.revision {
             return NewerSetpoint::None;
         }
+        // A reassertion only restores the old setpoint, which any newer one makes obsolete.
         if !self.is_safe_value {
             return NewerSetpoint::InEffect;
         }
@@ -239,6 +241,8 @@ impl Source for Policy {
     fn facts(&mut self) -> Facts {
         if self.is_safe_value {
             let mut facts = self.link.forcing_facts();
+            // An open setpoint only suspends the safe value, which is needed again if that setpoint
+            // fails.
             facts.is_held |= self.newer_setpoint() != NewerSetpoint::None;
             return facts;
         }
@@ -276,6 +280,8 @@ impl Source for Policy {
     async fn perform(&mut self, operation: Operation) -> Response {
         let segment = Arc::clone(&self.link.segment);
         let tag = self.link.spec.path().clone();
+        // A setpoint can be committed while the write is queued, so the guard checks the revision
+        // just before the send.
         let revision = self.revision;
         let is_current = move || match current_setpoint(&segment, &tag) {
             Some(current) if Some(current.revision) == revision => Ok(()),

@@ -64,6 +64,7 @@ impl SetpointCheck {
         let is_inherited = !self.has_run;
         self.has_run = true;
 
+        // Only the tags that are still checked are put back, so a removed tag leaves the alarm.
         let mut previous = std::mem::take(&mut self.tags);
         let mut undecided = vec![];
         for (tag, spec) in device
@@ -73,6 +74,8 @@ impl SetpointCheck {
         {
             let path = TagPath::new(&device.segment, name, tag);
             let Some(verified) = VerifiedSetpoint::of(readings.machine, &path) else {
+                // A new attempt to set the tag does not end a loss. The loss stays until the
+                // readback shows the new setpoint, even if an earlier owner found it.
                 let check = previous
                     .remove(&path)
                     .filter(|check| check.is_lost == Some(true));
@@ -94,6 +97,8 @@ impl SetpointCheck {
                 continue;
             }
 
+            // A new revision is another setpoint, to which the earlier delay and verdict do not
+            // apply.
             let revision = verified.setpoint.revision;
             let check = previous
                 .remove(&path)
@@ -106,6 +111,9 @@ impl SetpointCheck {
 
             let is_ramping = outputs.ramp_position(&path).is_some();
             let is_lost = check.update(readings, &verified, device, is_ramping, now);
+
+            // An earlier owner may have found this tag lost. Clearing the alarm before this owner
+            // has a verdict would announce the same loss again.
             if is_lost.is_none() && check.is_inherited && recorded_tags.may_contain(&path) {
                 undecided.push(path.clone());
             }
@@ -140,6 +148,8 @@ impl SetpointCheck {
             summary(&descriptions)
         );
 
+        // The most urgent priority sorts first. The recorded one counts while tags are undecided,
+        // so that a takeover does not lower it.
         let priority = lost
             .iter()
             .filter_map(|(_, check)| check.priority)
@@ -275,6 +285,7 @@ impl TagCheck {
                     Some(false)
                 }
             }
+            // An unusable sample shows neither that the setpoint is lost nor that it is back.
             _ => None,
         };
 
