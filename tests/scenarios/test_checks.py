@@ -37,6 +37,9 @@ watched = ramp.configure("devices.d.tags.main", alarms=[{"name": "off", "type": 
 spared = Story(ramp=2, ramp_interval="8s").set(1, 32)
 quick_off = ramp.configure("devices.d.tags.main", safe_ramp="immediate").set(5, 0)
 blind_ramp = ramp.blind(4.6, 20)
+unconfirmed_policy = (
+    inherited.configure("devices.d.tags.main", safe_ramp="immediate").blind(8, 30).takes(10.5, 0)
+)
 FAST_READBACK = {"readback": "position", "timeout": "4s"}
 SLOW_READBACK = {"readback": "position", "timeout": "1m"}
 
@@ -76,6 +79,12 @@ PAIRS = [
         "step_needs_reading",
         blind_ramp.configure("devices.d.tags.main", verify=FAST_READBACK).takes(8.5, 10),
         blind_ramp.configure("devices.d.tags.main", verify=SLOW_READBACK).takes(8.5, 10),
+    ),
+    # A takeover policy goes on if the newer setpoint has expired without a write.
+    (
+        "step_needs_reading",
+        unconfirmed_policy.set(16, 30).takes(26.5, 0),
+        unconfirmed_policy.set(16, 30).takes(17.5, 2).takes(26.5, 0),
     ),
     ("ramp_keeps_interval", spared.takes(9.5, 16, 32, every_s=8), spared.takes(4.5, 2, 4, 6)),
     (

@@ -71,8 +71,12 @@ def _last_release(evidence: Evidence, output: Output, time: float) -> float:
 
     releases = [0.0]
     for act in evidence.accepted(Kind.SET, output.name):
-        first_write = evidence.writes(output.name, act.time)[:1]
-        is_refused = any(write.kind == Logged.REFUSED for write in first_write)
-        if act.answered < known and not (is_refused or output.is_safe(act.event.value)):
+        if act.answered >= known or output.is_safe(act.event.value):
+            continue
+
+        writes = [write for write in evidence.writes(output.name, act.time) if write.time <= time]
+        is_written = any(not output.is_safe(write.value) for write in writes)
+        if is_written and writes[0].kind != Logged.REFUSED:
             releases.append(act.time)
+
     return max(releases)
