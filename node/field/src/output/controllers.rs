@@ -2,7 +2,7 @@
 
 use labkeeper_model::{ErrorCode, LogIndex, Moment, TagPath, Value};
 use labkeeper_ownership::output::{
-    Controller, Demand, DemandId, Facts, Override, Report, Request, Response,
+    Controller, Demand, DemandId, Facts, LatestReadings, Override, Report, Request, Response,
 };
 use labkeeper_ownership::safe_check::Safety;
 use parking_lot::Mutex;
@@ -104,8 +104,8 @@ impl DemandHandle {
         self.with(|controller| controller.next(self.id, response, facts))
     }
 
-    pub(super) fn check_write(&self, interruptions: u64) -> Result<(), String> {
-        self.with(|controller| controller.check_write(self.id, interruptions))
+    pub(super) fn check_write(&self, latest: LatestReadings) -> Result<(), String> {
+        self.with(|controller| controller.check_write(self.id, latest))
     }
 
     pub(super) fn is_delivered(&self) -> bool {

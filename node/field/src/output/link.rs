@@ -7,10 +7,13 @@ use labkeeper_drivers::WriteDenied;
 use labkeeper_drivers::bus::{BusHandle, WriteReceipt};
 use labkeeper_drivers::capabilities;
 use labkeeper_drivers::driver::{Delivery, Shortfall, WriteError};
-use labkeeper_model::{Name, Sample, TagPath, Timestamp, Value};
+use labkeeper_model::{Name, Quality, Sample, TagPath, Timestamp, Value};
 use labkeeper_ownership::arrival::Motion;
 use labkeeper_ownership::job::Event;
-use labkeeper_ownership::output::{Demand, Operation, OutputSpec, PositionReadings, Response};
+use labkeeper_ownership::output::{
+    Demand, LatestReadings, Operation, OutputSpec, PositionReadings, Response,
+};
+use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -114,10 +117,12 @@ impl Link {
         let demand = Arc::clone(&self.demand);
         let bus = self.bus.clone();
         let device = self.device.clone();
+        let ramped = Mutex::new(self.is_ramp().then(|| self.spec.clone()));
         let check = Arc::new(move || {
-            demand
-                .check_write(bus.interruptions(&device))
-                .map_err(WriteDenied::from)
+            // A write can have several frames, and its first one may itself change the readings.
+            let ramped = ramped.lock().take();
+            let latest = latest_readings(&bus, &device, ramped.as_ref());
+            demand.check_write(latest).map_err(WriteDenied::from)
         });
 
         // A long setter keeps its guard after this call, and may outlast the demand.
@@ -267,6 +272,25 @@ impl Link {
             return Err("accepted, but the device is not at rest".into());
         }
         Ok(())
+    }
+}
+
+/// Returns what the bus knows about a device, without a request. Only a ramp compares readings.
+fn latest_readings(bus: &BusHandle, device: &Name, ramped: Option<&OutputSpec>) -> LatestReadings {
+    let good_number = |tag: &Name| {
+        let (measured, _) = bus.last_reading(device.as_str(), tag.as_str())?;
+        let value = measured.sample.value?.as_f64();
+        value.filter(|_| measured.sample.quality == Quality::Good)
+    };
+
+    LatestReadings {
+        interruptions: bus.interruptions(device),
+        own: ramped
+            .and_then(OutputSpec::own_reading)
+            .and_then(good_number),
+        position: ramped
+            .and_then(OutputSpec::separate_position)
+            .and_then(good_number),
     }
 }
 

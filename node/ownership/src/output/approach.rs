@@ -4,7 +4,10 @@
 use super::location::{Location, number};
 use super::position::{Comparison, response_time};
 use super::tracking::{Digits, Finding, Tracking};
-use super::{EarlierReading, Facts, Operation, OutputSpec, PositionReadings, Request, Response};
+use super::{
+    EarlierReading, Facts, LatestReadings, Operation, OutputSpec, PositionReadings, Request,
+    Response,
+};
 use crate::Moment;
 use crate::arrival::START_DELAY_MAX;
 use crate::job::Event;
@@ -58,6 +61,8 @@ pub(super) struct Approach {
     is_unconfirmed: bool,
     /// The step that waits for its reading, or is being written.
     step: Option<Value>,
+    /// What the readings before that step have shown.
+    location: Option<Location>,
     /// The number of the device's interruptions at the last reading.
     interruptions: u64,
     /// Whether a new connection has already delayed this step. That happens only once, because a
@@ -92,6 +97,7 @@ impl Approach {
             is_unconfirmed: false,
             job,
             step: None,
+            location: None,
             interruptions: 0,
             is_repeated: false,
             unreadable_since: None,
@@ -124,6 +130,31 @@ impl Approach {
 
     pub(super) fn is_reading_outdated(&self, interruptions: u64) -> bool {
         interruptions != self.interruptions && !self.is_repeated
+    }
+
+    /// Returns whether a poll has found the device elsewhere while the step was queued. The step
+    /// would overwrite that change, and no later reading could show it.
+    pub(super) fn has_changed_since_reading(&self, latest: LatestReadings) -> bool {
+        // A ramp to the safe value would go on anyway, and so would one that has not begun.
+        let can_pause =
+            !self.is_to_safe && self.tracking.as_ref().is_some_and(Tracking::has_stepped);
+        let Some(location) = self.location.as_ref().filter(|_| can_pause) else {
+            return false;
+        };
+
+        let pairs = [
+            location.stored.zip(latest.own),
+            location.measured.zip(latest.position),
+        ];
+        let mut readings = pairs.into_iter().flatten();
+        readings.any(|(earlier, latest)| (latest - earlier).abs() > self.margin(latest))
+    }
+
+    /// Returns how far two readings may differ without a change by somebody else. Both have noise,
+    /// and a device may round a step or show it late.
+    fn margin(&self, reading: f64) -> f64 {
+        let noise = 2.0 * self.spec.tolerance(&Value::F64(reading));
+        noise + self.profile.rate_per_s * START_DELAY_MAX.as_secs_f64()
     }
 
     /// Accepts any value at the next reading.
@@ -211,6 +242,7 @@ impl Approach {
         let follows_interruption = facts.interruptions != self.interruptions;
         self.interruptions = facts.interruptions;
         self.distance = Some((self.target - location.value).abs());
+        self.location = Some(location.clone());
         if let Err(problem) = self.continue_earlier_ramp(&location, facts) {
             return self.deviate(problem, false, facts);
         }
@@ -341,10 +373,7 @@ impl Approach {
     fn can_have_reached(&self, stored: f64, earlier: EarlierReading, now: Timestamp) -> bool {
         let rate_per_s = self.profile.rate_per_s;
         let advance = (self.target - earlier.value).abs() - (self.target - stored).abs();
-
-        // Both readings have noise, and a device may round a step.
-        let noise = 2.0 * self.spec.tolerance(&Value::F64(stored));
-        let margin = noise + rate_per_s * START_DELAY_MAX.as_secs_f64();
+        let margin = self.margin(stored);
 
         // The earlier reading may have been late, and a rare step covers all of its interval.
         let elapsed = now.saturating_since(earlier.time) + START_DELAY_MAX;

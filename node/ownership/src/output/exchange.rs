@@ -92,6 +92,16 @@ impl PositionReadings {
     }
 }
 
+/// What the bus knows about an output just before it sends a write.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LatestReadings {
+    /// The current value of [`Facts::interruptions`].
+    pub interruptions: u64,
+    /// The latest good readings of the tag and of its separate position.
+    pub own: Option<f64>,
+    pub position: Option<f64>,
+}
+
 /// Progress that the source of a demand passes on.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Report {

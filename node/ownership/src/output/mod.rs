@@ -40,7 +40,9 @@ mod test_rig;
 mod tracking;
 
 pub use demand::{Cause, CommandStart, Demand, EarlierReading, Forcing};
-pub use exchange::{Facts, Operation, PositionReadings, Report, Request, Response, Suspension};
+pub use exchange::{
+    Facts, LatestReadings, Operation, PositionReadings, Report, Request, Response, Suspension,
+};
 pub use overrides::Override;
 pub use spec::OutputSpec;
 
@@ -166,16 +168,18 @@ impl Controller {
         (request, reports)
     }
 
-    /// Returns why a demand's queued write must not be sent. `interruptions` is the current value
-    /// of [`Facts::interruptions`].
-    pub fn check_write(&self, id: DemandId, interruptions: u64) -> Result<(), String> {
+    /// Returns why a demand's queued write must not be sent.
+    pub fn check_write(&self, id: DemandId, latest: LatestReadings) -> Result<(), String> {
         let Some(entry) = self.entries.get(&id).filter(|entry| !entry.is_withdrawn) else {
             return Err("the value is not wanted any more".into());
         };
 
         let approach = entry.demand.movement.approach();
-        if approach.is_some_and(|approach| approach.is_reading_outdated(interruptions)) {
+        if approach.is_some_and(|approach| approach.is_reading_outdated(latest.interruptions)) {
             return Err("the device may have restarted since it was read".into());
+        }
+        if approach.is_some_and(|approach| approach.has_changed_since_reading(latest)) {
+            return Err("the device has changed since it was read".into());
         }
 
         match self.turn(id) {

@@ -475,6 +475,28 @@ fn lower_target_at_the_panel_pauses_the_ramp_of_a_slow_magnet() {
 }
 
 #[test]
+fn queued_step_does_not_overwrite_a_change_that_a_poll_has_seen() {
+    let at_panel = |equipment: &mut Equipment| *equipment = Equipment::at_rest(70.0, 70.0, 1_000.0);
+    let shutdown = |equipment: &mut Equipment| equipment.actual = 0.0;
+    let events: [fn(&mut Equipment); 2] = [at_panel, shutdown];
+
+    // One of these times lies between the ramp's reading and its step.
+    for event in events {
+        for offset_ms in (20..520).step_by(10) {
+            let equipment = Equipment::at_rest(20.0, 20.0, 1_000.0);
+            let mut rig = Rig::set(supply(), equipment, 50.0, Committed);
+            rig.polls_before_writes = true;
+            rig.run(3_000).run_to_next_write().run(offset_ms);
+
+            event(&mut rig.equipment);
+            let changed_to = rig.equipment.actual;
+            assert_eq!(rig.run(5_000).equipment.actual, changed_to, "{offset_ms}");
+            assert!(rig.pause.is_some(), "{offset_ms}");
+        }
+    }
+}
+
+#[test]
 fn ramp_goes_on_if_its_stored_target_is_shown_late_or_rounded() {
     for (delay_ms, digit) in [(700, None), (1_500, None), (0, Some(0.01))] {
         let equipment = Equipment {

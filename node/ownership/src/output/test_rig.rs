@@ -1,8 +1,8 @@
 //! Runs one demand in virtual time on equipment with a physical state.
 
 use super::{
-    Cause, CommandStart, Controller, Demand, DemandId, EarlierReading, Facts, Forcing, Operation,
-    OutputSpec, PositionReadings, Response,
+    Cause, CommandStart, Controller, Demand, DemandId, EarlierReading, Facts, Forcing,
+    LatestReadings, Operation, OutputSpec, PositionReadings, Response,
 };
 use crate::Moment;
 use crate::arrival::Motion;
@@ -122,6 +122,7 @@ pub(super) struct Rig {
     /// How often `not-safe` was raised.
     pub(super) alarms: u32,
     pub(super) has_alarm: bool,
+    pub(super) polls_before_writes: bool,
 
     spec: OutputSpec,
     controller: Controller,
@@ -228,6 +229,7 @@ impl Rig {
             jump: 0.0,
             alarms: 0,
             has_alarm: false,
+            polls_before_writes: false,
             now_ms: 0,
             request: Some((Operation::Wait, 0)),
             polled: Facts::default(),
@@ -364,7 +366,10 @@ impl Rig {
                 self.poll();
                 Response::Evidence(self.motion(), Ok(self.actual()))
             }
-            Operation::Write(value) => Response::Write(self.write(&value)),
+            Operation::Write(value) => match self.controller.check_write(self.id, self.latest()) {
+                Ok(()) => Response::Write(self.write(&value)),
+                Err(reason) => Response::Write(Event::NotSent(reason)),
+            },
             Operation::Stop { .. } => {
                 self.stops += 1;
                 if self.stops <= self.equipment.stops_to_refuse {
@@ -374,6 +379,16 @@ impl Rig {
                 Response::Stop(Ok(()))
             }
             _ => Response::Waited,
+        }
+    }
+
+    /// Returns the readings of a poll that comes just before a write, if the test asks for one.
+    fn latest(&self) -> LatestReadings {
+        let is_polled = self.polls_before_writes;
+        LatestReadings {
+            interruptions: self.equipment.interruptions,
+            own: self.equipment.target.filter(|_| is_polled),
+            position: is_polled.then_some(self.equipment.actual),
         }
     }
 

@@ -4,6 +4,7 @@ import asyncio
 import logging
 from pathlib import Path
 
+from equipment import Furnace
 from harness import free_port
 from plan import PUMP
 from record import Cause
@@ -21,8 +22,6 @@ _SERVERS = {
     "mqtt": mqtt.serve,
     "secop": secop.serve,
 }
-# Each poll of a device reads this variable once.
-POLLED_VARIABLE = "position"
 
 
 async def serve(instrument: Instrument, driver: str, directory: Path) -> int:
@@ -50,6 +49,9 @@ class Terminal(Instrument):
         self._plant = plant
         self._output = output
         self._is_offline = False
+        # A poll counts when it reads the level. That of a furnace is its setpoint.
+        is_furnace = isinstance(plant.models[output], Furnace)
+        self._level_variable = "target" if is_furnace else "position"
         # The tasks that serve the open connections, and those whose connections must end.
         self._connections: set[object] = set()
         self._ended: set[object] = set()
@@ -77,7 +79,7 @@ class Terminal(Instrument):
     def read(self, name: str) -> float | None:
         with self.lock:
             self._admit()
-            if name == POLLED_VARIABLE:
+            if name == self._level_variable:
                 self._plant.note_poll()
 
             self.refresh()

@@ -9,8 +9,8 @@ use labkeeper_model::{CommandState, Epoch, Moment, Sample, Timestamp, Value};
 use labkeeper_ownership::arrival::Motion;
 use labkeeper_ownership::job;
 use labkeeper_ownership::output::{
-    Cause, CommandStart, Controller, Demand, DemandId, Facts, Forcing, Operation, OutputSpec,
-    PositionReadings, Report, Response,
+    Cause, CommandStart, Controller, Demand, DemandId, Facts, Forcing, LatestReadings, Operation,
+    OutputSpec, PositionReadings, Report, Response,
 };
 use labkeeper_ownership::ramp_job::RampReport;
 use labkeeper_ownership::safe_check::Safety;
@@ -311,7 +311,9 @@ impl World {
 
     fn write(&mut self, task: &mut Task, value: f64) -> Result<job::Event, Rule> {
         if !self.is_disabled(Rule::Priority)
-            && let Err(reason) = self.controller.check_write(task.id, 0)
+            && let Err(reason) = self
+                .controller
+                .check_write(task.id, LatestReadings::default())
         {
             return Ok(job::Event::NotSent(reason));
         }
