@@ -492,6 +492,7 @@ fn hourly_rollups(message: &v1::TagHistory) -> Result<Vec<Rollup>, ApiError> {
             held_ms,
             interval_ms: HOUR_MS,
             last: None,
+            has_imports: false,
         })
         .collect();
 

@@ -12,7 +12,11 @@
 
 use crate::files::{DAY_MS, day_of};
 use crate::gap::Gap;
-use crate::query::{ChunkInfo, QueryResult, SampleRun, TagPart};
+use crate::import_overlap::row_at;
+use crate::imported_time::ImportedTime;
+use crate::query::{
+    ChunkInfo, QueryContext, QueryResult, SampleRun, TagPart, assemble, split_imported,
+};
 use crate::rows::Rows;
 use crate::span::ChunkSpan;
 use crate::steps::steps;
@@ -57,7 +61,7 @@ fn without_losses(
 
 /// Returns the parts of a file's period that belong to no chunk of another file. `parts` has all
 /// chunks of that period.
-pub fn own_periods(
+fn own_periods(
     parts: &[TagPart<'_>],
     is_own: impl Fn(&ChunkSpan) -> bool,
     period: Range<i64>,
@@ -173,7 +177,45 @@ pub fn has_outdated_rollups<'p>(parts: impl Iterator<Item = &'p TagPart<'p>>, to
     sampled.keys().any(precedes_hours) || sampled.values().any(is_mixed)
 }
 
+/// Resolves a tag's history in a file's period. Returns the hourly rollups of the time that belongs
+/// to the file's own chunks.
+pub fn build_own_rollups(
+    mut parts: Vec<TagPart<'_>>,
+    is_own: impl Fn(&ChunkSpan) -> bool,
+    period: Range<i64>,
+    context: &QueryContext,
+    is_setpoint: bool,
+) -> Vec<SampleRun> {
+    let periods = own_periods(&parts, is_own, period.clone());
+    let resolved = assemble(&mut parts, (period.start, period.end), context, is_setpoint);
+    let mut runs = resolved.hourly_rollups(&periods);
+
+    let (_, imported) = split_imported(&mut parts);
+    let imports = ImportedTime::new(imported);
+    for run in &mut runs {
+        resolved.mark_imports(&mut run.rows, &periods, &imports);
+    }
+    runs
+}
+
 impl QueryResult {
+    /// Notes in this result's rollups of `periods` what they have of imports. That cannot be derived
+    /// once the samples have expired.
+    fn mark_imports(&self, rows: &mut Rows, periods: &[Range<i64>], imports: &ImportedTime) {
+        for (&row, rollup) in &mut rows.rollups {
+            let from_ms = rows.time_ms[row];
+            let hour_end_ms = (from_ms.div_euclid(HOUR_MS) + 1) * HOUR_MS;
+            let period = periods.get(periods.partition_point(|period| period.end <= from_ms));
+            let to_ms = period.map_or(hour_end_ms, |period| period.end.min(hour_end_ms));
+
+            rollup.has_imports = imports.reaches_into(from_ms..to_ms);
+            if let Some(last) = &mut rollup.last {
+                let row_ms = row_at(self, to_ms - 1).map(|(rows, row)| rows.time_ms[row]);
+                last.is_imported = row_ms.is_some() && row_ms == imports.last_sample_ms(to_ms - 1);
+            }
+        }
+    }
+
     /// Returns the hourly rollups of these periods, which must be sorted.
     pub fn hourly_rollups(&self, periods: &[Range<i64>]) -> Vec<SampleRun> {
         let periods = self.split_last_steps(periods);

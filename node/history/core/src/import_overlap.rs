@@ -9,7 +9,7 @@ use crate::rows::Rows;
 use std::ops::Range;
 
 /// Returns the last row at or before a time.
-fn row_at(history: &QueryResult, time_ms: i64) -> Option<(&Rows, usize)> {
+pub(crate) fn row_at(history: &QueryResult, time_ms: i64) -> Option<(&Rows, usize)> {
     let runs = history.runs.iter().map(|run| &run.rows);
     let candidates = runs.filter_map(|rows| {
         Some((
@@ -98,6 +98,7 @@ mod tests {
                 held_ms: 10.0,
                 interval_ms: 10,
                 last: None,
+                has_imports: false,
             },
         );
         rows.extend_numbers(&[10, 20, 30], &[950.0; 3], &[1, 6, 1]);

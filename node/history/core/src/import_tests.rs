@@ -317,6 +317,7 @@ fn imported_rollup_replaces_only_the_part_of_the_hour_it_covers() {
                 held_ms,
                 interval_ms: HOUR_MS,
                 last: None,
+                has_imports: false,
             },
         );
         rows

@@ -34,6 +34,7 @@ pub mod import;
 pub mod import_conflicts;
 pub mod import_overlap;
 pub mod import_periods;
+mod imported_time;
 pub mod inventory;
 pub mod lag;
 pub mod origins;

@@ -9,7 +9,9 @@
 use crate::files::{DAY_MS, day_of};
 use crate::gap::Gap;
 use crate::gap_set::GapSet;
+use crate::imported_time::ImportedTime;
 use crate::query::{ChunkInfo, SampleRun, TagPart, TagPiece};
+use crate::removal::corrected_hours;
 use crate::rollup_overlay::{Extent, RollupsByHour, hours_outside_gaps, overlay_rows};
 use crate::rows::Rows;
 use crate::stored_value::QualityByte;
@@ -101,16 +103,15 @@ fn doubt_outdated_rollups(
 
     let mut expected = vec![];
     for part in imported {
-        let resolved = chunks_with_tag(part).filter(|chunk| chunk.span.inputs.is_some());
-        let changes = resolved
-            .map(|chunk| (chunk, chunk.span.inputs))
-            .chain(part.removed.iter().copied());
-        for (chunk, inputs) in changes {
-            expected.extend(
-                overlapping_hours(&chunk, gaps)
-                    .into_iter()
-                    .map(|hour| (hour, inputs)),
-            );
+        for chunk in chunks_with_tag(part).filter(|chunk| chunk.span.inputs.is_some()) {
+            let hours = overlapping_hours(&chunk, gaps).into_iter();
+            expected.extend(hours.map(|hour| (hour, chunk.span.inputs)));
+        }
+
+        for (period, inputs) in &part.removed {
+            let pieces = recorded.iter().flat_map(|part| &part.pieces);
+            let hours = pieces.flat_map(|piece| corrected_hours(&piece.rows, period));
+            expected.extend(hours.map(|hour| (hour, *inputs)));
         }
     }
     if expected.is_empty() {
@@ -279,24 +280,17 @@ pub(crate) fn drop_bad_readings(imported: &[TagPart<'_>], recorded: &mut [Sample
         return;
     }
 
-    let mut imported_ms: Vec<i64> = sample_times(imported).collect();
-    imported_ms.sort_unstable();
-    let mut not_imported = GapSet::all_time();
-    for chunk in imported.iter().flat_map(chunks_with_tag) {
-        not_imported.fill(&chunk);
-    }
-
+    let imports = ImportedTime::new(imported);
     let mut last_kept_ms = i64::MIN;
     for run in recorded {
         run.rows.sort_and_dedup();
         let all = std::mem::take(&mut run.rows);
         for (row, &time_ms) in all.time_ms.iter().enumerate() {
-            let earlier = &imported_ms[..imported_ms.partition_point(|other| *other <= time_ms)];
             // A row at the time of an imported sample is that sample, or will be replaced by it.
             let ends_imported_value = is_bad_sample(&all, row)
-                && earlier.last().is_some_and(|&since_ms| {
+                && imports.last_sample_ms(time_ms).is_some_and(|since_ms| {
                     (last_kept_ms..time_ms).contains(&since_ms)
-                        && not_imported.within(since_ms..time_ms + 1).next().is_none()
+                        && imports.covers(since_ms..time_ms + 1)
                 });
 
             if !ends_imported_value {
@@ -377,7 +371,7 @@ fn single_sample_times<'p>(
 }
 
 /// Returns the chunks of a part that have its tag.
-fn chunks_with_tag<'p>(part: &'p TagPart<'_>) -> impl Iterator<Item = ChunkInfo<'p>> {
+pub(crate) fn chunks_with_tag<'p>(part: &'p TagPart<'_>) -> impl Iterator<Item = ChunkInfo<'p>> {
     part.chunks
         .iter()
         .copied()

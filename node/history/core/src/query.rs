@@ -78,9 +78,9 @@ pub struct TagPart<'c> {
     pub pieces: Vec<TagPiece<'c>>,
     /// Whether the source is a file of hourly rollups.
     pub is_hourly: bool,
-    /// What was removed of chunks that had been built into rollups, each with the checksum of the
-    /// removal's own rollups.
-    pub removed: Vec<(ChunkInfo<'c>, Option<u32>)>,
+    /// The periods that were removed of chunks that had been built into rollups, each with the
+    /// checksum of the removal's own rollups.
+    pub removed: Vec<(Range<i64>, Option<u32>)>,
 }
 
 /// The metadata of a chunk that a query for one tag needs.
@@ -152,39 +152,46 @@ impl<'c> TagPart<'c> {
 
 /// Builds the result for `from <= time < to`.
 pub fn build_result(
-    parts: Vec<TagPart<'_>>,
+    mut parts: Vec<TagPart<'_>>,
     from_ms: i64,
     to_ms: i64,
     context: &QueryContext,
 ) -> QueryResult {
-    assemble(parts, (from_ms, to_ms), context, false)
+    assemble(&mut parts, (from_ms, to_ms), context, false)
 }
 
 /// Builds the result for a setpoint series. It contains only changes. Periods without an owner are
 /// not gaps, because the setpoint stayed in effect.
 pub fn build_setpoint_result(
-    parts: Vec<TagPart<'_>>,
+    mut parts: Vec<TagPart<'_>>,
     from_ms: i64,
     to_ms: i64,
     context: &QueryContext,
 ) -> QueryResult {
-    assemble(parts, (from_ms, to_ms), context, true)
+    assemble(&mut parts, (from_ms, to_ms), context, true)
 }
 
-fn assemble(
-    mut parts: Vec<TagPart<'_>>,
+/// Sorts parts by their rank, and returns the recorded and the imported ones.
+pub(crate) fn split_imported<'p, 'c>(
+    parts: &'p mut [TagPart<'c>],
+) -> (&'p [TagPart<'c>], &'p [TagPart<'c>]) {
+    parts.sort_by_key(|part| part.chunks.first().map(|chunk| chunk.span.key()));
+
+    let is_recorded = |part: &TagPart<'_>| {
+        let first = part.chunks.first();
+        first.is_none_or(|chunk| !chunk.span.is_imported())
+    };
+    parts.split_at(parts.partition_point(is_recorded))
+}
+
+pub(crate) fn assemble(
+    parts: &mut [TagPart<'_>],
     (from_ms, to_ms): (i64, i64),
     context: &QueryContext,
     is_setpoint: bool,
 ) -> QueryResult {
     let to_ms = to_ms.min(context.now_ms);
-    parts.sort_by_key(|part| part.chunks.first().map(|chunk| chunk.span.key()));
-    let imported = parts.split_off(parts.partition_point(|part| {
-        !part
-            .chunks
-            .first()
-            .is_some_and(|chunk| chunk.span.is_imported())
-    }));
+    let (parts, imported) = split_imported(parts);
 
     let mut chunks: Vec<ChunkInfo<'_>> = parts
         .iter()
@@ -258,8 +265,8 @@ fn assemble(
         context,
     ));
 
-    let since_ms = recorded_since_ms(&imported, from_ms);
-    for part in &parts {
+    let since_ms = recorded_since_ms(imported, from_ms);
+    for part in parts {
         let Some(last) = part.chunks.last() else {
             continue;
         };
@@ -302,8 +309,8 @@ fn assemble(
             .for_each(|gap| gap.to_ms = gap.to_ms.min(since_ms));
     }
 
-    overlay::apply(&parts, &imported, (from_ms, to_ms), &mut runs, &mut gaps);
-    let all_parts: Vec<&TagPart<'_>> = parts.iter().chain(&imported).collect();
+    overlay::apply(parts, imported, (from_ms, to_ms), &mut runs, &mut gaps);
+    let all_parts: Vec<&TagPart<'_>> = parts.iter().chain(imported).collect();
     continue_rollups(&all_parts, &mut runs, &gaps, to_ms);
 
     trim_runs(&mut runs, from_ms, &gaps);

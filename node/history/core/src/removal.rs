@@ -112,12 +112,8 @@ impl<'c> Removals<'c> {
         for (removal, period) in self.later_than(&chunk) {
             // A second removal of the same time changes nothing.
             for part in remaining.iter().filter(|_| is_in_rollups) {
-                let removed = ChunkInfo {
-                    from_ms: part.start.max(period.from_ms),
-                    to_ms: part.end.min(period.to_ms) - 1,
-                    ..chunk
-                };
-                if removed.from_ms <= removed.to_ms {
+                let removed = part.start.max(period.from_ms)..part.end.min(period.to_ms);
+                if !removed.is_empty() {
                     into.removed.push((removed, removal.inputs));
                 }
             }
@@ -145,6 +141,17 @@ impl<'c> Removals<'c> {
             });
         }
     }
+}
+
+/// Returns the hours that reach into a period, and have imports in their recorded rollups. A removal
+/// cannot take those back.
+pub(crate) fn corrected_hours(recorded: &Rows, period: &Range<i64>) -> impl Iterator<Item = i64> {
+    let start_ms = period.start.div_euclid(HOUR_MS) * HOUR_MS;
+    let rows = recorded.within(&(start_ms..period.end));
+
+    let rollups = recorded.rollups.range(rows);
+    let corrected = rollups.filter(|(_, rollup)| rollup.has_imports);
+    corrected.map(|(row, _)| recorded.time_ms[*row].div_euclid(HOUR_MS))
 }
 
 /// What a removal takes back of one tag.
@@ -178,8 +185,8 @@ impl RemovalEffect {
         }
     }
 
-    /// Adds the hours in which a chunk has covered recorded time, of which only rollups remain.
-    /// `recorded` has the history of the period.
+    /// Adds the hours of a chunk whose recorded rollups include imports. `recorded` has the expired
+    /// history of the period.
     pub fn find_corrections(
         &mut self,
         chunk: &ChunkInfo<'_>,
@@ -187,13 +194,10 @@ impl RemovalEffect {
         period: &Range<i64>,
     ) {
         let covered = chunk.from_ms.max(period.start)..(chunk.to_ms + 1).min(period.end);
-        let gaps = recorded.gaps.iter().map(|gap| gap.from_ms..gap.to_ms);
-        let has_expired =
-            |hour: &i64| recorded.has_rollup_in(&(hour * HOUR_MS..(hour + 1) * HOUR_MS));
-
-        let hours = hours_outside_gaps(covered, chunk.pauses().chain(gaps));
-        self.corrected_hours
-            .extend(hours.into_iter().filter(has_expired));
+        for run in &recorded.runs {
+            self.corrected_hours
+                .extend(corrected_hours(&run.rows, &covered));
+        }
     }
 }
 

@@ -235,6 +235,9 @@ impl Hour {
         if to_ms < hour_start_ms + HOUR_MS - 1 {
             new.rollup.last = None;
         }
+        if let Some(last) = &mut new.rollup.last {
+            last.is_imported |= !overlay.rollups.contains_key(&(rows.end - 1));
+        }
         Some(new)
     }
 
@@ -310,6 +313,7 @@ mod tests {
             held_ms: f64::from(half_hours.end - half_hours.start) * WHOLE_HOUR_MS / 2.0,
             interval_ms: HOUR_MS,
             last: None,
+            has_imports: false,
         };
         let from_ms = i64::from(half_hours.start) * HOUR_MS / 2;
         let stored = StoredValue::from_columns(Some(mean), None, 1);

@@ -14,8 +14,20 @@ pub struct Rollup {
     pub held_ms: f64,
     /// Length of the interval, in milliseconds.
     pub interval_ms: i64,
-    /// The value and the quality at the end. Only a rollup that samples may follow has them.
-    pub last: Option<(f64, QualityByte)>,
+    /// Only a rollup that samples may follow has its last value.
+    pub last: Option<LastValue>,
+    /// Whether an import had a sample or a value in its time when it was built. Only the hourly
+    /// rollups that a node has built since version 0.6 tell that.
+    pub has_imports: bool,
+}
+
+/// The value that holds at the end of a rollup.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct LastValue {
+    pub number: f64,
+    pub quality_byte: QualityByte,
+    /// Whether it is that of an imported sample. A bad reading within the import does not end it.
+    pub is_imported: bool,
 }
 
 /// The samples of one tag as columns, sorted by time.
@@ -91,7 +103,8 @@ impl Rows {
             rollup.min.total_cmp(&rollup.max).is_eq() && !self.quality_byte[row].is_bad();
         let constant = is_constant.then_some((self.value[row], self.quality_byte[row]));
 
-        let (number, quality_byte) = rollup.last.or(constant)?;
+        let last = rollup.last.map(|last| (last.number, last.quality_byte));
+        let (number, quality_byte) = last.or(constant)?;
         Some(StoredValue {
             number,
             quality_byte,

@@ -1,6 +1,7 @@
 //! Folds steps into a summary, in which each value is weighted by the time for which it held. An
 //! interval of a trend, a rollup and the statistics of a period are all such summaries.
 
+use crate::rows::LastValue;
 use crate::steps::Step;
 use crate::stored_value::QualityByte;
 
@@ -17,8 +18,8 @@ pub(crate) struct Summary {
     /// The first usable number. The deviation is taken from the distances to it, so that a small
     /// variation of a large value keeps its digits.
     first: f64,
-    /// The value and the quality at the end. Most rollups do not store them.
-    pub(crate) last: Option<(f64, QualityByte)>,
+    /// Most rollups do not store their last value.
+    pub(crate) last: Option<LastValue>,
     /// How long a usable number was known.
     pub(crate) held_ms: f64,
     area: f64,
@@ -51,13 +52,17 @@ impl Summary {
             }
         };
 
+        let sample = LastValue {
+            number: value,
+            quality_byte,
+            is_imported: false,
+        };
+
         Self {
             from_ms: step.from_ms,
             to_ms: step.to_ms,
             first: value,
-            last: step
-                .rollup
-                .map_or(Some((value, quality_byte)), |rollup| rollup.last),
+            last: step.rollup.map_or(Some(sample), |rollup| rollup.last),
             held_ms,
             area: if held_ms > 0.0 { held_ms * value } else { 0.0 },
             distances: 0.0,

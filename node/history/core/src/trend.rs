@@ -96,6 +96,7 @@ pub fn roll_up(rows: &Rows, gaps: &[Gap], from_ms: i64, to_ms: i64, interval_ms:
             held_ms: summary.held_ms,
             interval_ms,
             last: summary.last.filter(|_| reaches_end),
+            has_imports: false,
         };
 
         let mean = StoredValue::from_columns(mean, None, summary.worst.quality_code());

@@ -187,6 +187,7 @@ fn bad_sample_is_written_without_a_value_but_a_rollup_keeps_its_mean() {
         held_ms: 1_000.0,
         interval_ms: 3_600_000,
         last: None,
+        has_imports: false,
     };
     rows.push_rollup(
         3_600_000,

@@ -6,12 +6,12 @@ use crate::{FOOTER_KEY, invalid_data};
 use bytes::Bytes;
 use labkeeper_disk::LogFile;
 use labkeeper_history::footer::FileFooter;
-use labkeeper_history::rows::{Rollup, Rows};
+use labkeeper_history::rows::{LastValue, Rollup, Rows};
 use labkeeper_history::silence::{Silence, effective_spans, find_silences};
 use labkeeper_history::stored_value::{QualityByte, StoredValue};
 use labkeeper_history::trend::{FINE_ROLLUP_MS, HOUR_MS};
-use parquet::column::reader::{ColumnReader, ColumnReaderImpl};
-use parquet::data_type::{ByteArray, ByteArrayType, DataType, DoubleType, Int64Type};
+use parquet::column::reader::ColumnReaderImpl;
+use parquet::data_type::{BoolType, ByteArray, ByteArrayType, DataType, DoubleType, Int64Type};
 use parquet::errors::{ParquetError, Result};
 use parquet::file::reader::{ChunkReader as _, FileReader as _, RowGroupReader};
 use parquet::file::serialized_reader::SerializedFileReader;
@@ -25,8 +25,10 @@ use std::sync::{Arc, LazyLock, OnceLock};
 const READ_BYTES: usize = 1024 * 1024;
 /// Number of columns in a file of samples.
 const COLUMNS: usize = 5;
-/// The index of the column `last` in a file of rollups. `last_quality` follows it.
+/// The index of the column `last` in a file of rollups. The other [`ResolvedColumns`] follow it.
 const LAST_COLUMN: usize = 8;
+/// Number of columns in a file of rollups since version 0.6.
+const RESOLVED_COLUMNS: usize = 12;
 
 /// An open history file.
 pub struct HistoryFile {
@@ -246,8 +248,8 @@ struct RowGroup {
     uniform_quality: Option<u8>,
     /// The `min`, `max` and `held_ms` columns. Only rollup files have them.
     rollups: Option<[ColumnCursor<DoubleType>; 3]>,
-    /// The `last` and `last_quality` columns. The files of versions before 0.6 lack them.
-    last: Option<(ColumnCursor<DoubleType>, ColumnCursor<ByteArrayType>)>,
+    /// The files of versions before 0.6 lack these columns.
+    resolved: Option<ResolvedColumns>,
     /// Length of the interval that a rollup covers.
     interval_ms: i64,
 }
@@ -331,56 +333,20 @@ impl<'r> Cursor<'r> {
 impl RowGroup {
     fn open(group: &dyn RowGroupReader, from: usize, interval_ms: i64) -> Result<Self> {
         let rows = from..from + usize::try_from(group.metadata().num_rows()).unwrap_or(0);
-        let wrong_type =
-            |name: &str| ParquetError::General(format!("column {name} has an unexpected type"));
-        let ColumnReader::Int64ColumnReader(time) = group.get_column_reader(1)? else {
-            return Err(wrong_type("time"));
-        };
-        let ColumnReader::DoubleColumnReader(value) = group.get_column_reader(2)? else {
-            return Err(wrong_type("value"));
-        };
-        let ColumnReader::ByteArrayColumnReader(text) = group.get_column_reader(3)? else {
-            return Err(wrong_type("text"));
-        };
-        let ColumnReader::ByteArrayColumnReader(quality) = group.get_column_reader(4)? else {
-            return Err(wrong_type("quality"));
-        };
+        let time = ColumnCursor::open(group, 1, from)?;
+        let value = ColumnCursor::open(group, 2, from)?;
+        let text = ColumnCursor::open(group, 3, from)?;
+        let quality = ColumnCursor::open(group, 4, from)?;
 
-        let rollup_column = |column| match group.get_column_reader(column)? {
-            ColumnReader::DoubleColumnReader(reader) => Ok(ColumnCursor {
-                reader,
-                next_row: from,
-            }),
-            _ => Err(wrong_type("min, max, held_ms or last")),
-        };
+        let rollup_column = |column| ColumnCursor::open(group, column, from);
         let rollups = if group.num_columns() > COLUMNS {
             Some([rollup_column(5)?, rollup_column(6)?, rollup_column(7)?])
         } else {
             None
         };
-
-        let mut last = None;
-        if group.num_columns() > LAST_COLUMN + 1 {
-            let ColumnReader::ByteArrayColumnReader(reader) =
-                group.get_column_reader(LAST_COLUMN + 1)?
-            else {
-                return Err(wrong_type("last_quality"));
-            };
-            let quality = ColumnCursor {
-                reader,
-                next_row: from,
-            };
-            last = Some((rollup_column(LAST_COLUMN)?, quality));
-        }
-
-        let time = ColumnCursor {
-            reader: time,
-            next_row: from,
-        };
-        let value = ColumnCursor {
-            reader: value,
-            next_row: from,
-        };
+        let resolved = (group.num_columns() >= RESOLVED_COLUMNS)
+            .then(|| ResolvedColumns::open(group, from))
+            .transpose()?;
 
         // Most samples are good numbers. Skipping the text and quality columns cuts the time to
         // read a day to a fifth.
@@ -388,10 +354,7 @@ impl RowGroup {
         let has_text = statistics(3)
             .and_then(Statistics::null_count_opt)
             .is_none_or(|nulls| nulls < rows.len() as u64);
-        let text = has_text.then_some(ColumnCursor {
-            reader: text,
-            next_row: from,
-        });
+        let text = has_text.then_some(text);
 
         let bounds = statistics(4)
             .filter(|statistics| statistics.min_is_exact() && statistics.max_is_exact());
@@ -406,13 +369,10 @@ impl RowGroup {
             time,
             value,
             text,
-            quality: ColumnCursor {
-                reader: quality,
-                next_row: from,
-            },
+            quality,
             uniform_quality,
             rollups,
-            last,
+            resolved,
             interval_ms,
         })
     }
@@ -460,19 +420,8 @@ impl RowGroup {
             return Ok(());
         }
 
-        let last = match &mut self.last {
-            Some((number, quality)) => Some(
-                number
-                    .read(wanted.clone())?
-                    .rows()
-                    .zip(quality.read(wanted)?.rows()),
-            ),
-            None => None,
-        };
-        let mut last_values = last.into_iter().flatten().map(|(number, keyword)| {
-            let value = StoredValue::from_columns(number, None, quality_code(keyword?.data()));
-            Some((value.number, value.quality_byte))
-        });
+        let resolved = self.resolved.as_mut().map(|columns| columns.read(wanted));
+        let mut resolved = resolved.transpose()?.into_iter().flatten();
 
         let mut texts = texts.into_iter().flat_map(ColumnValues::rows);
         let mut rollups = rollups.map(|rollups| rollups.map(ColumnValues::rows));
@@ -482,7 +431,7 @@ impl RowGroup {
                 .flatten()
                 .map(|text| String::from_utf8_lossy(text.data()).into_owned());
             let stored = StoredValue::from_columns(value, text, quality);
-            let last = last_values.next().flatten();
+            let (last, has_imports) = resolved.next().unwrap_or_default();
             match rollups
                 .as_mut()
                 .map(|rollups| rollups.each_mut().map(|column| column.next().flatten()))
@@ -496,6 +445,7 @@ impl RowGroup {
                         held_ms,
                         interval_ms: self.interval_ms,
                         last,
+                        has_imports,
                     },
                 ),
                 _ => into.push(*time, stored),
@@ -503,6 +453,45 @@ impl RowGroup {
         }
 
         Ok(())
+    }
+}
+
+/// The columns that tell how a rollup ends, and what it has of imports.
+struct ResolvedColumns {
+    last: ColumnCursor<DoubleType>,
+    last_quality: ColumnCursor<ByteArrayType>,
+    last_is_imported: ColumnCursor<BoolType>,
+    has_imports: ColumnCursor<BoolType>,
+}
+
+impl ResolvedColumns {
+    fn open(group: &dyn RowGroupReader, from: usize) -> Result<Self> {
+        Ok(Self {
+            last: ColumnCursor::open(group, LAST_COLUMN, from)?,
+            last_quality: ColumnCursor::open(group, LAST_COLUMN + 1, from)?,
+            last_is_imported: ColumnCursor::open(group, LAST_COLUMN + 2, from)?,
+            has_imports: ColumnCursor::open(group, LAST_COLUMN + 3, from)?,
+        })
+    }
+
+    /// Returns the last value of each row, and whether the row has imports.
+    fn read(&mut self, rows: Range<usize>) -> Result<Vec<(Option<LastValue>, bool)>> {
+        let numbers = self.last.read(rows.clone())?.rows();
+        let keywords = self.last_quality.read(rows.clone())?.rows();
+        let is_imported = self.last_is_imported.read(rows.clone())?.rows();
+        let has_imports = self.has_imports.read(rows)?.rows();
+
+        let last_values = numbers.zip(keywords).zip(is_imported);
+        let last_values = last_values.map(|((number, keyword), is_imported)| {
+            let value = StoredValue::from_columns(number, None, quality_code(keyword?.data()));
+            Some(LastValue {
+                number: value.number,
+                quality_byte: value.quality_byte,
+                is_imported: is_imported == Some(true),
+            })
+        });
+        let has_imports = has_imports.map(|flag| flag == Some(true));
+        Ok(last_values.zip(has_imports).collect())
     }
 }
 
@@ -538,6 +527,20 @@ impl<V> ColumnValues<V> {
 }
 
 impl<T: DataType> ColumnCursor<T> {
+    /// Opens a column of the group that starts at the row `from`.
+    fn open(group: &dyn RowGroupReader, column: usize, from: usize) -> Result<Self> {
+        let Some(reader) = T::get_column_reader(group.get_column_reader(column)?) else {
+            let name = group.metadata().column(column).column_descr().name();
+            let message = format!("column {name} has an unexpected type");
+            return Err(ParquetError::General(message));
+        };
+
+        Ok(Self {
+            reader,
+            next_row: from,
+        })
+    }
+
     /// Reads `rows`, which must not start before the next unread row.
     fn read(&mut self, rows: Range<usize>) -> Result<ColumnValues<T::T>> {
         self.reader.skip_records(rows.start - self.next_row)?;

@@ -8,7 +8,7 @@ use labkeeper_history::head::Chunk;
 use labkeeper_history::import::base_segment;
 use labkeeper_history::rows::{Rollup, Rows};
 use parquet::basic::{Compression, Encoding, ZstdLevel};
-use parquet::data_type::{ByteArrayType, DataType, DoubleType, Int64Type};
+use parquet::data_type::{BoolType, ByteArrayType, DataType, DoubleType, Int64Type};
 use parquet::errors::Result;
 use parquet::file::metadata::{KeyValue, SortingColumn};
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
@@ -32,9 +32,11 @@ const ROLLUP_COLUMNS: &str = "
     optional double max;
     optional double held_ms;";
 /// The last columns of a node's own rollups. Most rows have nulls in them.
-const LAST_VALUE_COLUMNS: &str = "
+const RESOLVED_COLUMNS: &str = "
     optional double last;
-    optional binary last_quality (STRING);";
+    optional binary last_quality (STRING);
+    optional boolean last_is_imported;
+    optional boolean has_imports;";
 /// The last column of an export. Other files have the units only in their footer.
 const UNIT_COLUMN: &str = "
     required binary unit (STRING);";
@@ -118,7 +120,7 @@ impl FileWriter {
 
         let columns = match layout {
             Layout::Samples => COLUMNS.to_owned(),
-            Layout::Rollups => [COLUMNS, ROLLUP_COLUMNS, LAST_VALUE_COLUMNS].concat(),
+            Layout::Rollups => [COLUMNS, ROLLUP_COLUMNS, RESOLVED_COLUMNS].concat(),
             Layout::Export => [COLUMNS, ROLLUP_COLUMNS, UNIT_COLUMN].concat(),
         };
         let schema = format!("message samples {{ {columns} }}");
@@ -260,11 +262,17 @@ impl FileWriter {
         if self.layout == Layout::Rollups {
             let last = |rows: &Rows, row: usize| rows.rollups.get(&row)?.last;
             write_column::<DoubleType>(&mut group, &pages, |rows, row| {
-                let (number, quality_byte) = last(rows, row)?;
-                quality_byte.is_usable_number().then_some(number)
+                let last = last(rows, row)?;
+                last.quality_byte.is_usable_number().then_some(last.number)
             })?;
             write_column::<ByteArrayType>(&mut group, &pages, |rows, row| {
-                last(rows, row).map(|(_, quality_byte)| quality_byte.quality().as_str().into())
+                last(rows, row).map(|last| last.quality_byte.quality().as_str().into())
+            })?;
+            write_column::<BoolType>(&mut group, &pages, |rows, row| {
+                last(rows, row).map(|last| last.is_imported)
+            })?;
+            write_column::<BoolType>(&mut group, &pages, |rows, row| {
+                rows.rollups.get(&row).map(|rollup| rollup.has_imports)
             })?;
         }
 

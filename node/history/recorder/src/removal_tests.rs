@@ -7,7 +7,7 @@ use labkeeper_disk::Folder as _;
 use labkeeper_history::files::{DAY_MS, Tier};
 use labkeeper_history::import::{ImportBatch, RemovalBatch};
 use labkeeper_history::query::QueryContext;
-use labkeeper_history::record::RemovedPeriod;
+use labkeeper_history::record::{RemovedPeriod, TagHeader};
 use labkeeper_history::removal::RemovalEffect;
 use labkeeper_history::restore::Coverage;
 use labkeeper_history::rows::{Rollup, Rows};
@@ -80,6 +80,50 @@ fn correction_can_be_taken_back_only_until_its_samples_expire() {
     }
 }
 
+/// Records and imports, and takes the import back once all samples have expired.
+/// Returns the number of hours that keep imported values, and the quality of the recorded hour.
+fn remove_after_expiry(batch: ImportBatch) -> (usize, &'static str) {
+    let disks = Disks::default();
+    let mut node = recorded(&disks);
+    import(&mut node, 3 * DAY, batch);
+    disks.compact(&node, 4 * DAY, 400);
+
+    let mut node = disks.without_samples(40 * DAY);
+    let effect = remove_all(&mut node, 40 * DAY);
+    (effect.corrected_hours.len(), first_quality(&node))
+}
+
+#[test]
+fn removal_of_a_sample_at_the_end_of_a_recording_leaves_its_hour_good() {
+    let (_, gaps) = recorded(&Disks::default()).history();
+    let (end, _) = gaps[1]
+        .split_once(' ')
+        .expect("the gap after the recording");
+    let end: u64 = end.parse().expect("a second");
+
+    let batch = import_batch([(end, 600.0)].into_iter());
+    assert_eq!(remove_after_expiry(batch), (0, "good"));
+}
+
+#[test]
+fn removal_finds_a_single_correction_among_the_samples_of_another_tag() {
+    let mut batch = import_batch(
+        [DAY + 5, DAY + 1, DAY + 9]
+            .map(|at| (at, 600.0))
+            .into_iter(),
+    );
+    batch.tags.push(TagHeader {
+        number: 1,
+        tag: "bank/supply".into(),
+        ..batch.tags[0].clone()
+    });
+    for sample in &mut batch.samples[1..] {
+        sample.tag = 1;
+    }
+
+    assert_eq!(remove_after_expiry(batch), (1, "uncertain:source"));
+}
+
 #[test]
 fn rollup_is_uncertain_if_only_another_node_could_build_the_correction_into_it() {
     let short = Disks::default();
@@ -129,6 +173,7 @@ fn removal_outranks_rollups_that_were_restored_after_the_last_import() {
         held_ms: 3.6e6,
         interval_ms: HOUR_MS,
         last: None,
+        has_imports: false,
     };
     let now_ms = at(5 * DAY + 10).1.as_millis();
     let stored = node

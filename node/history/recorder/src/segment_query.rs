@@ -6,7 +6,7 @@ use crate::recorder::Recorder;
 use crate::sources::{SourceScan, SourceSet};
 use labkeeper_history::files::DAY_MS;
 use labkeeper_history::gap::GapDetail;
-use labkeeper_history::hourly::{has_outdated_rollups, own_periods};
+use labkeeper_history::hourly::{build_own_rollups, has_outdated_rollups};
 use labkeeper_history::import::import_segment;
 use labkeeper_history::import_periods::HOLD_MS_MAX;
 use labkeeper_history::query::{
@@ -300,10 +300,15 @@ impl<'q> SeriesReader<'q> {
             .map_err(|TooManyRows| io::ErrorKind::FileTooLarge)?;
         query.check()?;
 
-        let periods = own_periods(&parts, is_own, query.period.clone());
-        Ok(query
-            .resolve(name, parts, &query.period)
-            .hourly_rollups(&periods))
+        let (_, is_setpoint) = split_setpoint_suffix(name);
+        let period = query.period.clone();
+        Ok(build_own_rollups(
+            parts,
+            is_own,
+            period,
+            query.context,
+            is_setpoint,
+        ))
     }
 
     fn samples(&mut self, part: Part) -> &mut Scans<'q> {

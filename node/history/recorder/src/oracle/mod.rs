@@ -16,9 +16,9 @@ use rand::{RngExt as _, SeedableRng as _};
 /// therefore find more faults than more questions in each.
 const QUESTIONS_PER_EVENT: f64 = 0.3;
 /// Each of these has found a fault.
-const SEEDS: [u64; 21] = [
+const SEEDS: [u64; 22] = [
     9, 119, 163, 287, 556, 2236, 3135, 3177, 10_428, 10_652, 30_017, 40_838, 41_152, 42_038,
-    42_043, 43_011, 44_245, 44_400, 44_607, 45_035, 51_001,
+    42_043, 43_011, 44_245, 44_400, 44_607, 45_035, 51_001, 51_886,
 ];
 
 #[test]
