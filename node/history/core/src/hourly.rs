@@ -25,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// A day's first chunk can start this long before its midnight.
-const BEFORE_MIDNIGHT_MS_MAX: i64 = 1_000;
+pub(crate) const BEFORE_MIDNIGHT_MS_MAX: i64 = 1_000;
 
 /// What a chunk has for a moment. The moment belongs to the chunk with the highest claim.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -187,11 +187,12 @@ pub fn build_own_rollups(
     is_setpoint: bool,
 ) -> Vec<SampleRun> {
     let periods = own_periods(&parts, is_own, period.clone());
-    let resolved = assemble(&mut parts, (period.start, period.end), context, is_setpoint);
+    let time = (period.start, period.end);
+    let (resolved, continued_ms) = assemble(&mut parts, time, context, is_setpoint);
     let mut runs = resolved.hourly_rollups(&periods);
 
     let (_, imported) = split_imported(&mut parts);
-    let imports = ImportedTime::new(imported);
+    let imports = ImportedTime::new(imported, &continued_ms);
     for run in &mut runs {
         resolved.mark_imports(&mut run.rows, &periods, &imports);
     }
@@ -318,15 +319,16 @@ fn has_rollup_until(part: &TagPart<'_>, row_ms: i64, midnight_ms: i64) -> bool {
 }
 
 /// Adds the value that holds from an hourly rollup as a sample, wherever samples follow the rollups
-/// before `to_ms`.
+/// before `to_ms`. Returns the times of the added samples whose value was imported.
 pub(crate) fn continue_rollups(
     parts: &[&TagPart<'_>],
     runs: &mut [SampleRun],
     gaps: &[Gap],
     to_ms: i64,
-) {
+) -> Vec<i64> {
+    let mut imported_ms = vec![];
     if !parts.iter().any(|part| part.is_hourly) {
-        return;
+        return imported_ms;
     }
     let chunks = |is_hourly: bool| {
         let parts = parts.iter().filter(move |part| part.is_hourly == is_hourly);
@@ -367,8 +369,8 @@ pub(crate) fn continue_rollups(
         };
 
         // A rollup without its last value does not tell whether that was before a gap.
-        let has_last = rows.rollups[&row].last.is_some();
-        let since_ms = if has_last {
+        let last = rows.rollups[&row].last;
+        let since_ms = if last.is_some() {
             start_ms
         } else {
             rows.time_ms[row]
@@ -381,8 +383,12 @@ pub(crate) fn continue_rollups(
             .filter(|_| is_at_end && !is_in_gap)
         {
             rows.insert(start_ms, value);
+            if last.is_some_and(|last| last.is_imported) {
+                imported_ms.push(start_ms);
+            }
         }
     }
+    imported_ms
 }
 
 #[cfg(test)]

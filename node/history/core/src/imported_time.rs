@@ -13,8 +13,11 @@ pub(crate) struct ImportedTime {
 }
 
 impl ImportedTime {
-    pub(crate) fn new(imported: &[TagPart<'_>]) -> Self {
+    /// `continued_ms` are the times of the rows that continue an imported value from a rollup. They
+    /// stand for its sample.
+    pub(crate) fn new(imported: &[TagPart<'_>], continued_ms: &[i64]) -> Self {
         let mut samples_ms: Vec<i64> = sample_times(imported).collect();
+        samples_ms.extend(continued_ms);
         samples_ms.sort_unstable();
 
         let mut uncovered = GapSet::all_time();

@@ -9,8 +9,9 @@
 use crate::files::{DAY_MS, day_of};
 use crate::gap::Gap;
 use crate::gap_set::GapSet;
+use crate::hourly::BEFORE_MIDNIGHT_MS_MAX;
 use crate::imported_time::ImportedTime;
-use crate::query::{ChunkInfo, SampleRun, TagPart, TagPiece};
+use crate::query::{ChunkInfo, QueryResult, SampleRun, TagPart, TagPiece};
 use crate::removal::corrected_hours;
 use crate::rollup_overlay::{Extent, RollupsByHour, hours_outside_gaps, overlay_rows};
 use crate::rows::Rows;
@@ -30,7 +31,6 @@ pub(crate) fn apply(
     if imported.is_empty() {
         return;
     }
-    drop_bad_readings(imported, runs);
 
     let mut open_gaps = GapSet::new(std::mem::take(gaps));
     doubt_outdated_rollups(recorded, imported, &open_gaps, runs);
@@ -207,19 +207,26 @@ fn sort_runs(mut runs: Vec<SampleRun>, imported: &[TagPart<'_>]) -> Vec<SampleRu
 }
 
 /// Returns the time from which recorded samples are needed for a query that starts at `from_ms`.
-/// Within an import, that is the time of its last sample, because [`drop_bad_readings`] depends on
-/// all readings since then.
+/// If an imported value holds for some time, [`drop_bad_readings`] depends on all readings since
+/// then.
 pub fn recorded_since_ms(imported: &[TagPart<'_>], from_ms: i64) -> i64 {
-    let earlier = sample_times(imported).filter(|time_ms| *time_ms <= from_ms);
-    let Some(sample_ms) = earlier.max() else {
-        return from_ms;
-    };
+    let pieces = imported.iter().flat_map(|part| &part.pieces);
+    let samples_ms = pieces.filter_map(|TagPiece { rows, .. }| {
+        let earlier = rows.time_ms.partition_point(|row_ms| *row_ms <= from_ms);
+        let row = (0..earlier).rfind(|row| !rows.rollups.contains_key(row))?;
+        Some((rows.time_ms[row], 0))
+    });
 
-    // A removal can end an import after its last sample, and after the last reading too.
-    if covers(imported, from_ms) || covers(imported, sample_ms) {
-        sample_ms
-    } else {
-        from_ms
+    // Rollups hand on their last value at midnight, or just before it.
+    let hourly = imported.iter().filter(|part| part.is_hourly);
+    let ends_ms = hourly
+        .flat_map(chunks_with_tag)
+        .filter(|chunk| chunk.to_ms <= from_ms)
+        .map(|chunk| (chunk.to_ms, BEFORE_MIDNIGHT_MS_MAX));
+
+    match samples_ms.chain(ends_ms).max() {
+        Some((value_ms, margin_ms)) if covers(imported, value_ms) => value_ms - margin_ms,
+        _ => from_ms,
     }
 }
 
@@ -270,19 +277,25 @@ pub(crate) fn sample_times<'p>(parts: &'p [TagPart<'_>]) -> impl Iterator<Item =
 
 /// Removes the bad readings that would end an imported value within its import. The recorder
 /// repeats a bad reading, so an import could otherwise not fill the outage of a sensor.
-pub(crate) fn drop_bad_readings(imported: &[TagPart<'_>], recorded: &mut [SampleRun]) {
+/// [`ImportedTime::new`] describes `continued_ms`.
+pub(crate) fn drop_bad_readings(
+    imported: &[TagPart<'_>],
+    continued_ms: &[i64],
+    runs: &mut Vec<SampleRun>,
+) {
     let is_bad_sample = |rows: &Rows, row: usize| {
         rows.quality_byte[row].is_bad() && !rows.rollups.contains_key(&row)
     };
     let has_bad_sample =
         |run: &SampleRun| (0..run.rows.len()).any(|row| is_bad_sample(&run.rows, row));
-    if !recorded.iter().any(has_bad_sample) {
+    if imported.is_empty() || !runs.iter().any(has_bad_sample) {
         return;
     }
 
-    let imports = ImportedTime::new(imported);
+    let imports = ImportedTime::new(imported, continued_ms);
+    let mut kept = QueryResult::default();
     let mut last_kept_ms = i64::MIN;
-    for run in recorded {
+    for mut run in std::mem::take(runs) {
         run.rows.sort_and_dedup();
         let all = std::mem::take(&mut run.rows);
         for (row, &time_ms) in all.time_ms.iter().enumerate() {
@@ -298,7 +311,11 @@ pub(crate) fn drop_bad_readings(imported: &[TagPart<'_>], recorded: &mut [Sample
                 last_kept_ms = time_ms;
             }
         }
+
+        // If a run has lost all its rows, its neighbours may have the same unit.
+        kept.append_rows(run, i64::MIN..i64::MAX);
     }
+    *runs = kept.runs;
 }
 
 /// Returns `samples` after a row of `previous`, which is moved to `start_ms`. Returns `None` for

@@ -157,7 +157,7 @@ pub fn build_result(
     to_ms: i64,
     context: &QueryContext,
 ) -> QueryResult {
-    assemble(&mut parts, (from_ms, to_ms), context, false)
+    assemble(&mut parts, (from_ms, to_ms), context, false).0
 }
 
 /// Builds the result for a setpoint series. It contains only changes. Periods without an owner are
@@ -168,7 +168,7 @@ pub fn build_setpoint_result(
     to_ms: i64,
     context: &QueryContext,
 ) -> QueryResult {
-    assemble(&mut parts, (from_ms, to_ms), context, true)
+    assemble(&mut parts, (from_ms, to_ms), context, true).0
 }
 
 /// Sorts parts by their rank, and returns the recorded and the imported ones.
@@ -184,12 +184,13 @@ pub(crate) fn split_imported<'p, 'c>(
     parts.split_at(parts.partition_point(is_recorded))
 }
 
+/// Returns the result, and the times of its rows that continue an imported value from a rollup.
 pub(crate) fn assemble(
     parts: &mut [TagPart<'_>],
     (from_ms, to_ms): (i64, i64),
     context: &QueryContext,
     is_setpoint: bool,
-) -> QueryResult {
+) -> (QueryResult, Vec<i64>) {
     let to_ms = to_ms.min(context.now_ms);
     let (parts, imported) = split_imported(parts);
 
@@ -311,7 +312,8 @@ pub(crate) fn assemble(
 
     overlay::apply(parts, imported, (from_ms, to_ms), &mut runs, &mut gaps);
     let all_parts: Vec<&TagPart<'_>> = parts.iter().chain(imported).collect();
-    continue_rollups(&all_parts, &mut runs, &gaps, to_ms);
+    let continued_ms = continue_rollups(&all_parts, &mut runs, &gaps, to_ms);
+    overlay::drop_bad_readings(imported, &continued_ms, &mut runs);
 
     trim_runs(&mut runs, from_ms, &gaps);
     if is_setpoint {
@@ -319,10 +321,8 @@ pub(crate) fn assemble(
             .for_each(|run| remove_repetitions(&mut run.rows, &gaps));
     }
 
-    QueryResult {
-        runs,
-        gaps: normalize_gaps(gaps, from_ms, to_ms),
-    }
+    let gaps = normalize_gaps(gaps, from_ms, to_ms);
+    (QueryResult { runs, gaps }, continued_ms)
 }
 
 /// Returns the time from which a tag lacks samples if its records end at `end_ms`. A block that was

@@ -78,7 +78,7 @@ impl QueryResult {
             ..imported.span_until(period.end)
         });
         let parts = [0, 1].map(|index| imports[index].as_import(&spans[index]));
-        overlay::drop_bad_readings(&parts, &mut self.runs);
+        overlay::drop_bad_readings(&parts, &[], &mut self.runs);
     }
 
     /// Describes the time that this result covers, as an imported chunk does.
@@ -146,6 +146,7 @@ impl QueryResult {
         let span = imported.span_until(period.end);
         let parts = [imported.as_import(&span)];
         overlay::apply(&[], &parts, time, &mut self.runs, &mut self.gaps);
+        overlay::drop_bad_readings(&parts, &[], &mut self.runs);
 
         trim_runs(&mut self.runs, period.start, &self.gaps);
     }

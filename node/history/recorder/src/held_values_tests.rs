@@ -11,6 +11,7 @@ use labkeeper_history::import::ImportBatch;
 use labkeeper_history::query::QueryContext;
 use labkeeper_history::record::{TagHeader, TagSample};
 use labkeeper_history::trend::{FINE_ROLLUP_MS, HOUR_MS, trend};
+use labkeeper_model::{BadReason, Quality, Sample};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -489,4 +490,37 @@ fn reading_of_an_earlier_day_has_ended_an_imported_value() {
         .query(&level(), from_ms, from_ms + 1, &context(), ALL)
         .expect("within the row limit");
     assert_eq!(result.runs[0].rows.value, [55.0]);
+}
+
+#[test]
+fn import_fills_the_outage_of_a_sensor_after_an_expired_day() {
+    let disks = Disks::default();
+    let start = DAY - HOUR - 60;
+    let mut node = TestNode::start(&disks.samples, start).expect("disk space");
+    let recording = node.record(7, start);
+    let input = recording.input(&level().tag).expect("a tag input");
+    for second in (start..DAY + HOUR + 1_200).step_by(5) {
+        let (moment, time) = at(second);
+        let timeout = Sample {
+            time,
+            value: None,
+            quality: Quality::Bad(BadReason::Timeout),
+        };
+        input.offer(&timeout, moment);
+        node.round(second + 1);
+    }
+
+    import(&mut node, 2 * DAY, quarters(450, 100.0));
+    disks.compact(&node, 2 * DAY + 4_000, 1);
+
+    let node = TestNode::start(&SimulatedDisk::default(), 2 * DAY + 5_000).expect("disk space");
+    disks.compact(&node, 2 * DAY + 5_000, 1);
+    for from_ms in [DAY_MS, DAY_MS + 300_000] {
+        let to_ms = DAY_MS + 400_000;
+        let result = node
+            .recorder
+            .query(&level(), from_ms, to_ms, &context(), ALL);
+        let runs = result.expect("within the row limit").runs;
+        assert_eq!(runs[0].rows.value, [100.0], "from {from_ms}");
+    }
 }

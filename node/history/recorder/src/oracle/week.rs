@@ -294,12 +294,7 @@ impl Week {
             let mut slot = self.now + self.random.random_range(1..5);
             while slot < until {
                 self.is_sensor_dead[tag] ^= self.random.random_bool(0.03);
-                // A rollup does not tell whether its last value was imported, and so whether a bad
-                // reading after it counts.
-                let previous = self.references[tag].recorded.last_key_value();
-                let is_first_of_day =
-                    previous.is_none_or(|(previous, _)| previous / DAY < slot / DAY);
-                let reading = self.reading(self.is_sensor_dead[tag] && !is_first_of_day);
+                let reading = self.reading(self.is_sensor_dead[tag]);
                 if !lost.contains(&slot) {
                     self.references[tag].recorded.insert(slot, reading);
                     self.references[tag].sent.insert(slot, reading);
