@@ -2,7 +2,7 @@
 
 use crate::origins::OriginsReader;
 use crate::read::{Cursor, HistoryFile};
-use labkeeper_history::files::{DAY_MS, day_of};
+use labkeeper_history::files::DAY_MS;
 use labkeeper_history::footer::{FooterTable, TagRows};
 use labkeeper_history::query::{ChunkInfo, TagPart, TagPiece};
 use labkeeper_history::span::ChunkSpan;
@@ -120,11 +120,11 @@ impl<'r> TagScanner<'r> {
 
         let is_partial = self.chunks.len() < self.selected.len();
         let since_ms = if is_partial && self.reader.is_hourly() {
-            // The last rollup before the range may be of a day that is read as samples. The value at
-            // that day's start is in the last rollup of the day before.
-            day_of(from_ms)
-                .saturating_mul(DAY_MS)
-                .saturating_sub(HOUR_MS)
+            // The last rollups before the range may be of days that are read as samples. The value
+            // at their start is in the last rollup of a selected chunk.
+            let ends_ms = self.chunks.iter().map(|(_, span)| span.to_ms);
+            let last_ms = ends_ms.filter(|end_ms| *end_ms < from_ms).max();
+            last_ms.map_or(from_ms, |last_ms| last_ms - HOUR_MS)
         } else {
             from_ms
         };
