@@ -71,14 +71,31 @@ impl QueryResult {
     }
 
     /// Removes the bad readings of a period that the imports under two names replace together.
+    /// The former name comes first.
     pub fn drop_bad_readings(&mut self, imports: [&Self; 2], period: Range<i64>) {
         // An import also covers the time before its first row if its earlier samples have expired.
         let spans = imports.map(|imported| ChunkSpan {
             from_ms: imported.first_covered_ms(period.start).min(period.end),
             ..imported.span_until(period.end)
         });
-        let parts = [0, 1].map(|index| imports[index].as_import(&spans[index]));
+        let former = imports[0].without_continued_values();
+        let parts = [former.as_import(&spans[0]), imports[1].as_import(&spans[1])];
         overlay::drop_bad_readings(&parts, &[], &mut self.runs);
+    }
+
+    /// Removes the rows that continue a value from a rollup. A result of imports alone does not know
+    /// whether a reading has ended that value.
+    fn without_continued_values(&self) -> Self {
+        let mut samples = self.clone();
+        for SampleRun { rows, .. } in &mut samples.runs {
+            let continued = rows.rollups.keys().filter_map(|&row| {
+                let next_ms = *rows.time_ms.get(row + 1)?;
+                let is_sample = !rows.rollups.contains_key(&(row + 1));
+                (is_sample && next_ms <= rows.end(row)).then_some((next_ms - 1, next_ms))
+            });
+            rows.remove_ranges(&continued.collect::<Vec<_>>());
+        }
+        samples
     }
 
     /// Describes the time that this result covers, as an imported chunk does.
