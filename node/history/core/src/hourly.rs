@@ -24,8 +24,9 @@ use crate::trend::{HOUR_MS, roll_up};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// A day's first chunk can start this long before its midnight.
-pub(crate) const BEFORE_MIDNIGHT_MS_MAX: i64 = 1_000;
+/// A day's first chunk can start this long before its midnight. It starts at the last record, and a
+/// quiet segment has one only every ten seconds. This allows for two late rounds.
+pub const BEFORE_MIDNIGHT_MS_MAX: i64 = 12_000;
 
 /// What a chunk has for a moment. The moment belongs to the chunk with the highest claim.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

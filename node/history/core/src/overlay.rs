@@ -13,9 +13,9 @@ use crate::hourly::BEFORE_MIDNIGHT_MS_MAX;
 use crate::imported_time::ImportedTime;
 use crate::query::{ChunkInfo, QueryResult, SampleRun, TagPart, TagPiece};
 use crate::removal::corrected_hours;
-use crate::rollup_overlay::{Extent, RollupsByHour, hours_outside_gaps, overlay_rows};
+use crate::rollup_overlay::{Extent, RollupOverlay, hours_outside_gaps};
 use crate::rows::Rows;
-use crate::stored_value::QualityByte;
+use crate::stored_value::StoredValue;
 use crate::trend::HOUR_MS;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -33,37 +33,28 @@ pub(crate) fn apply(
     }
 
     let mut open_gaps = GapSet::new(std::mem::take(gaps));
-    doubt_outdated_rollups(recorded, imported, &open_gaps, runs);
+    let outdated = outdated_hours(recorded, imported, &open_gaps);
 
-    let mut rollups_by_run: BTreeMap<usize, RollupsByHour> = BTreeMap::new();
+    join_runs_by_unit(runs);
+    let mut overlay = RollupOverlay::default();
     // The last row of each part, by its run and the end of the part.
     let mut last_rows: BTreeMap<(usize, i64), (&Rows, usize)> = BTreeMap::new();
 
     for part in imported {
         let extent = cover_gaps(part, &mut open_gaps);
+        overlay.begin_import(runs, part, &extent);
 
         // If a part ends before the range starts, only its last value can still be in effect.
         let ends_before_range = part.chunks.iter().all(|chunk| chunk.span.to_ms < from_ms);
-        for TagPiece { unit, kind, rows } in &part.pieces {
+        for piece in &part.pieces {
+            let rows: &Rows = &piece.rows;
             let until = rows.first_row_from(to_ms);
             if until == 0 {
                 continue;
             }
 
-            let matching_run = runs
-                .iter()
-                .rposition(|run| run.unit == *unit && run.kind == *kind);
-            let index = matching_run.unwrap_or_else(|| {
-                runs.push(SampleRun {
-                    unit: unit.clone().into_owned(),
-                    kind: kind.clone().into_owned(),
-                    ..SampleRun::default()
-                });
-                runs.len() - 1
-            });
-
+            let index = run_for(runs, piece);
             let base = &mut runs[index].rows;
-            let base_rollups = rollups_by_run.entry(index).or_default();
 
             // Stored rollups include the value that holds from the previous day of their import.
             // Samples need that value too, to be compared with them.
@@ -74,14 +65,21 @@ pub(crate) fn apply(
                 .and_then(|(previous, row)| prepend_sample(previous, *row, start_ms, rows));
 
             if let Some(rows) = with_held_sample {
-                overlay_rows(base, base_rollups, &rows, 1..until + 1, &extent);
+                overlay.add_rows((index, base), &rows, 1..until + 1, &extent);
             } else {
                 let first = if ends_before_range { until - 1 } else { 0 };
-                overlay_rows(base, base_rollups, rows, first..until, &extent);
+                overlay.add_rows((index, base), rows, first..until, &extent);
             }
             last_rows.insert((index, extent.to_ms), (rows, until - 1));
         }
     }
+
+    for time_ms in overlay.open_ends_ms() {
+        if time_ms < to_ms && !covers(recorded, time_ms) {
+            repeat_held_value(imported, time_ms, runs);
+        }
+    }
+    overlay.finish(runs, outdated);
 
     *gaps = open_gaps.into_vec();
     if runs.len() > 1 {
@@ -89,16 +87,74 @@ pub(crate) fn apply(
     }
 }
 
-/// Makes recorded rollups uncertain if they were built without a later correction or removal. That
-/// happens if their samples had expired at this node. `gaps` and `runs` have no imports.
-fn doubt_outdated_rollups(
+/// Leaves one run for each unit and type, so that an import finds all rows that it overlaps.
+/// [`sort_runs`] splits them again.
+fn join_runs_by_unit(runs: &mut Vec<SampleRun>) {
+    for run in std::mem::take(runs) {
+        let is_same = |other: &&mut SampleRun| other.unit == run.unit && other.kind == run.kind;
+        match runs.iter_mut().find(is_same) {
+            Some(earlier) => earlier.rows.extend(&run.rows, 0..run.rows.len()),
+            None => runs.push(run),
+        }
+    }
+}
+
+/// Returns the index of the run in the unit and type of a piece. Adds one if there is none.
+fn run_for(runs: &mut Vec<SampleRun>, TagPiece { unit, kind, .. }: &TagPiece<'_>) -> usize {
+    let matching_run = runs
+        .iter()
+        .position(|run| run.unit == *unit && run.kind == *kind);
+
+    matching_run.unwrap_or_else(|| {
+        runs.push(SampleRun {
+            unit: unit.clone().into_owned(),
+            kind: kind.clone().into_owned(),
+            ..SampleRun::default()
+        });
+        runs.len() - 1
+    })
+}
+
+/// Repeats the imported value that holds at the end of a rollup. The rollup has ended its value,
+/// but the import goes on into a gap.
+fn repeat_held_value(imported: &[TagPart<'_>], time_ms: i64, runs: &mut Vec<SampleRun>) {
+    let pieces = imported.iter().flat_map(|part| &part.pieces);
+    let earlier = pieces.filter_map(|piece| {
+        let row = piece.rows.first_row_from(time_ms + 1).checked_sub(1)?;
+        Some((piece, row))
+    });
+    let Some((piece, row)) = earlier.max_by_key(|(piece, row)| piece.rows.time_ms[*row]) else {
+        return;
+    };
+
+    let rows = &piece.rows;
+    let held = if rows.rollups.contains_key(&row) {
+        // The import's previous day can expire before this one has its rollups.
+        let ends_previous_day = rows.end(row) == day_of(time_ms) * DAY_MS;
+        rows.value_after_rollup(row).filter(|_| ends_previous_day)
+    } else {
+        (rows.time_ms[row] < time_ms).then(|| StoredValue {
+            number: rows.value[row],
+            quality_byte: rows.quality_byte[row],
+            text: rows.text.get(&row).cloned(),
+        })
+    };
+
+    if let Some(held) = held.filter(|_| covers(imported, time_ms)) {
+        let index = run_for(runs, piece);
+        runs[index].rows.push(time_ms, held);
+    }
+}
+
+/// Returns the hours whose recorded rollups were built without a later correction or removal. That
+/// happens if their samples had expired at this node. `gaps` has no imports.
+fn outdated_hours(
     recorded: &[TagPart<'_>],
     imported: &[TagPart<'_>],
     gaps: &GapSet,
-    runs: &mut [SampleRun],
-) {
+) -> BTreeSet<i64> {
     if !recorded.iter().any(|part| part.is_hourly) {
-        return;
+        return BTreeSet::new();
     }
 
     let mut expected = vec![];
@@ -115,7 +171,7 @@ fn doubt_outdated_rollups(
         }
     }
     if expected.is_empty() {
-        return;
+        return BTreeSet::new();
     }
 
     let hourly = recorded
@@ -129,19 +185,8 @@ fn doubt_outdated_rollups(
         let actual = built_from.get(&day_of(hour * HOUR_MS));
         actual.is_some_and(|actual| actual != inputs)
     };
-    let outdated: BTreeSet<i64> = expected
-        .into_iter()
-        .filter(is_outdated)
-        .map(|(hour, _)| hour)
-        .collect();
-
-    for SampleRun { rows, .. } in runs {
-        for &row in rows.rollups.keys() {
-            if outdated.contains(&rows.time_ms[row].div_euclid(HOUR_MS)) {
-                rows.quality_byte[row] = rows.quality_byte[row].worse(QualityByte::ESTIMATE);
-            }
-        }
-    }
+    let outdated = expected.into_iter().filter(is_outdated);
+    outdated.map(|(hour, _)| hour).collect()
 }
 
 /// Returns the hours in which a chunk covers a time that lies in none of the gaps.
@@ -231,12 +276,13 @@ pub fn recorded_since_ms(imported: &[TagPart<'_>], from_ms: i64) -> i64 {
 }
 
 /// Returns whether a reading that is not bad lies in a period. It ends an imported value, so earlier
-/// readings do not matter.
+/// readings do not matter. A rollup does not count, because its samples may still exist.
 pub fn has_usable_reading(recorded: &[TagPart<'_>], period: Range<i64>) -> bool {
     let mut pieces = recorded.iter().flat_map(|part| &part.pieces);
     pieces.any(|TagPiece { rows, .. }| {
-        let qualities = &rows.quality_byte[rows.within(&period)];
-        qualities.iter().any(|quality| !quality.is_bad())
+        let is_usable =
+            |row: usize| !rows.quality_byte[row].is_bad() && !rows.rollups.contains_key(&row);
+        rows.within(&period).any(is_usable)
     })
 }
 
@@ -255,8 +301,8 @@ pub fn lacks_start_value(imported: &[TagPart<'_>], from_ms: i64) -> bool {
     !pieces.any(has_recent_row) && covers(imported, from_ms)
 }
 
-fn covers(imported: &[TagPart<'_>], time_ms: i64) -> bool {
-    let mut chunks = imported.iter().flat_map(chunks_with_tag);
+fn covers(parts: &[TagPart<'_>], time_ms: i64) -> bool {
+    let mut chunks = parts.iter().flat_map(chunks_with_tag);
     chunks.any(|chunk| {
         (chunk.from_ms..chunk.to_ms).contains(&time_ms)
             && !chunk
@@ -299,7 +345,7 @@ pub(crate) fn drop_bad_readings(
         run.rows.sort_and_dedup();
         let all = std::mem::take(&mut run.rows);
         for (row, &time_ms) in all.time_ms.iter().enumerate() {
-            // A row at the time of an imported sample is that sample, or will be replaced by it.
+            // A row at the time of an imported sample is that sample, or is replaced by it.
             let ends_imported_value = is_bad_sample(&all, row)
                 && imports.last_sample_ms(time_ms).is_some_and(|since_ms| {
                     (last_kept_ms..time_ms).contains(&since_ms)
@@ -354,6 +400,7 @@ fn cover_gaps(part: &TagPart<'_>, gaps: &mut GapSet) -> Extent {
         gaps.fill(&chunk);
     }
 
+    let pauses = own_gaps.periods_within(i64::MIN..i64::MAX);
     extent.gaps = own_gaps.into_vec();
     if chunks_with_tag(part).any(|chunk| chunk.span.inputs.is_none()) {
         let is_in_gap = |time_ms: i64| {
@@ -361,7 +408,7 @@ fn cover_gaps(part: &TagPart<'_>, gaps: &mut GapSet) -> Extent {
                 || gaps.within(time_ms..time_ms + 1).next().is_some()
         };
         let corrected_ms =
-            single_sample_times(part, &extent.gaps).filter(|time_ms| !is_in_gap(*time_ms));
+            single_sample_times(part, &pauses).filter(|time_ms| !is_in_gap(*time_ms));
         let hours: Vec<i64> = corrected_ms
             .map(|time_ms| time_ms.div_euclid(HOUR_MS))
             .collect();
@@ -373,16 +420,16 @@ fn cover_gaps(part: &TagPart<'_>, gaps: &mut GapSet) -> Extent {
 /// Returns the times of the rows that have no neighbour, and so lie within their part's own gaps.
 fn single_sample_times<'p>(
     part: &'p TagPart<'_>,
-    own_gaps: &'p [Gap],
+    own_gaps: &'p [Range<i64>],
 ) -> impl Iterator<Item = i64> + 'p {
     let columns = part.pieces.iter().map(|piece| &piece.rows.time_ms);
     columns.flat_map(move |times_ms| {
         own_gaps.iter().flat_map(move |gap| {
-            let first = times_ms.partition_point(|time_ms| *time_ms <= gap.from_ms);
+            let first = times_ms.partition_point(|time_ms| *time_ms <= gap.start);
             times_ms[first..]
                 .iter()
                 .copied()
-                .take_while(move |time_ms| *time_ms < gap.to_ms)
+                .take_while(move |time_ms| *time_ms < gap.end)
         })
     })
 }

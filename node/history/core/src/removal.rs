@@ -149,7 +149,12 @@ pub(crate) fn corrected_hours(recorded: &Rows, period: &Range<i64>) -> impl Iter
     let start_ms = period.start.div_euclid(HOUR_MS) * HOUR_MS;
     let rows = recorded.within(&(start_ms..period.end));
 
-    let rollups = recorded.rollups.range(rows);
+    // An import that lasts until a recording starts hands on its value one millisecond later.
+    let handed_on = recorded.within(&(period.end + 1..period.end + 2));
+    let rollups = recorded
+        .rollups
+        .range(rows)
+        .chain(recorded.rollups.range(handed_on));
     let corrected = rollups.filter(|(_, rollup)| rollup.has_imports);
     corrected.map(|(row, _)| recorded.time_ms[*row].div_euclid(HOUR_MS))
 }

@@ -1,11 +1,15 @@
 //! Overlays rows on hours of which only a rollup remains.
 //!
 //! A rollup cannot be separated into its samples. The result is therefore exact only if the overlay
-//! lies in their gaps, or has a sample for each of them. Any other hour is uncertain.
+//! lies in their gaps, or has a sample for each of them. Any other hour is uncertain, in every unit,
+//! and so is the value that holds from it.
 
+use crate::files::day_of;
 use crate::gap::Gap;
-use crate::rows::{Rollup, Rows};
-use crate::stored_value::QualityByte;
+use crate::hourly::BEFORE_MIDNIGHT_MS_MAX;
+use crate::query::{SampleRun, TagPart};
+use crate::rows::{LastValue, Rollup, Rows};
+use crate::stored_value::{QualityByte, StoredValue};
 use crate::summary::SAMPLE_WEIGHT_MS;
 use crate::trend::{HOUR_MS, roll_up};
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +22,13 @@ const TOLERANCE_MS: f64 = 1_000.0;
     reason = "an hour in milliseconds is exact in an f64"
 )]
 const WHOLE_HOUR_MS: f64 = HOUR_MS as f64;
+
+/// Ends an inexact hour that has no last value, so that the following samples start as uncertain.
+const UNKNOWN_VALUE: LastValue = LastValue {
+    number: f64::NAN,
+    quality_byte: QualityByte::ESTIMATE.without_value(),
+    is_imported: false,
+};
 
 fn hour_of(time_ms: i64) -> i64 {
     time_ms.div_euclid(HOUR_MS)
@@ -60,7 +71,7 @@ pub(crate) fn hours_outside_gaps(
 /// Finds the rollups of an hour in rows that only grow. It is kept from one overlay to the next,
 /// because a trend over years has an imported part for each day.
 #[derive(Default)]
-pub(crate) struct RollupsByHour {
+struct RollupsByHour {
     hours: BTreeMap<i64, HourRows>,
     /// The first row that has not been indexed.
     next_row: usize,
@@ -69,23 +80,124 @@ pub(crate) struct RollupsByHour {
 impl RollupsByHour {
     fn add_new_rows(&mut self, base: &Rows) {
         for (row, _) in base.rollups.range(self.next_row..) {
-            let hour = self.hours.entry(hour_of(base.time_ms[*row])).or_default();
+            // A day's rollups can start just before its midnight. That first rollup does not show
+            // that the previous day has expired too.
+            let time_ms = base.time_ms[*row];
+            if day_of(time_ms) < day_of(time_ms + BEFORE_MIDNIGHT_MS_MAX) {
+                continue;
+            }
+
+            let hour = self.hours.entry(hour_of(time_ms)).or_default();
             hour.rows.push(*row);
             hour.layers.extend(Hour::read(base, *row));
         }
         self.next_row = base.len();
     }
 
-    /// Makes an hour uncertain if a value of the previous hour may hold into it. An overlay that has
-    /// rows in this hour decides its quality again.
-    fn doubt_held_value(&self, base: &mut Rows, hour: i64) {
-        let first_row = self.hours.get(&hour).and_then(|hour| hour.rows.first());
-        if let Some(&row) = first_row
-            && base.time_ms[row] == hour * HOUR_MS
-        {
-            base.quality_byte[row] = base.quality_byte[row].worse(QualityByte::ESTIMATE);
+    /// Notes that an import overlaps an hour, and may have replaced the sample that holds into the
+    /// next one.
+    fn doubt_next_hour(&mut self, hour: i64) {
+        if let Some(next) = self.hours.get_mut(&(hour + 1)) {
+            next.follows_overlap = true;
         }
     }
+}
+
+/// Overlays imports on the runs of a tag, and keeps track of the hours that are no longer exact.
+#[derive(Default)]
+pub(crate) struct RollupOverlay {
+    /// In the order of the runs.
+    by_run: Vec<RollupsByHour>,
+}
+
+impl RollupOverlay {
+    /// Notes the rollups that an import overlaps. [`Self::add_rows`] cannot merge it into those that
+    /// have another unit, or through which its value only holds.
+    pub(crate) fn begin_import(&mut self, runs: &[SampleRun], part: &TagPart<'_>, extent: &Extent) {
+        self.by_run.resize_with(runs.len(), Default::default);
+
+        for (index, run) in self.by_run.iter_mut().zip(runs) {
+            index.add_new_rows(&run.rows);
+            for hour in &extent.overlapping_hours {
+                if let Some(hour_rows) = index.hours.get_mut(hour) {
+                    hour_rows.lacks_import |= has_value_in(part, *hour);
+                }
+                index.doubt_next_hour(*hour);
+            }
+        }
+    }
+
+    /// Adds a range of `overlay` to `base`, which has the rows of the run `run`.
+    pub(crate) fn add_rows(
+        &mut self,
+        (run, base): (usize, &mut Rows),
+        overlay: &Rows,
+        rows: Range<usize>,
+        extent: &Extent,
+    ) {
+        if self.by_run.len() <= run {
+            self.by_run.resize_with(run + 1, Default::default);
+        }
+        overlay_rows(base, &mut self.by_run[run], overlay, rows, extent);
+    }
+
+    /// Returns the ends of the overlapped hours that no rollup follows.
+    pub(crate) fn open_ends_ms(&self) -> BTreeSet<i64> {
+        let has_rollup = |hour: &i64| self.by_run.iter().any(|run| run.hours.contains_key(hour));
+
+        let hours = self.by_run.iter().flat_map(|index| &index.hours);
+        let overlapped = hours.filter(|(_, rows)| rows.is_estimate() || rows.is_replaced);
+        let next_hours = overlapped.map(|(hour, _)| hour + 1);
+        next_hours
+            .filter(|hour| !has_rollup(hour))
+            .map(|hour| hour * HOUR_MS)
+            .collect()
+    }
+
+    /// Makes the inexact hours uncertain, and the values that hold from them. The `outdated` hours
+    /// are inexact too.
+    pub(crate) fn finish(self, runs: &mut [SampleRun], outdated: BTreeSet<i64>) {
+        let mut following: BTreeSet<i64> = outdated.iter().map(|hour| hour + 1).collect();
+        let mut inexact = outdated;
+        for (&hour, hour_rows) in self.by_run.iter().flat_map(|index| &index.hours) {
+            if hour_rows.is_estimate() {
+                inexact.insert(hour);
+            }
+            if hour_rows.follows_overlap {
+                following.insert(hour);
+            }
+        }
+        if inexact.is_empty() {
+            return;
+        }
+
+        for SampleRun { rows, .. } in runs {
+            for (row, &time_ms) in rows.time_ms.iter().enumerate() {
+                let hour = hour_of(time_ms);
+                let is_inexact = inexact.contains(&hour);
+                let starts_with_inexact_value = time_ms == hour * HOUR_MS
+                    && inexact.contains(&(hour - 1))
+                    && following.contains(&hour);
+                if !is_inexact && !starts_with_inexact_value {
+                    continue;
+                }
+
+                rows.quality_byte[row] = rows.quality_byte[row].worse(QualityByte::ESTIMATE);
+                if is_inexact && let Some(rollup) = rows.rollups.get_mut(&row) {
+                    let last = rollup.last.get_or_insert(UNKNOWN_VALUE);
+                    last.quality_byte = last.quality_byte.worse(QualityByte::ESTIMATE);
+                }
+            }
+        }
+    }
+}
+
+/// Returns whether an import has a value in an hour that it covers, or at its start. The rollups of
+/// versions before 0.6 also cover the time before a tag's first sample.
+fn has_value_in(part: &TagPart<'_>, hour: i64) -> bool {
+    let period = (hour - 1) * HOUR_MS..(hour + 1) * HOUR_MS;
+    let mut pieces = part.pieces.iter();
+    !part.is_hourly || pieces.any(|piece| !piece.rows.within(&period).is_empty())
 }
 
 /// The rollups of one hour.
@@ -95,20 +207,30 @@ struct HourRows {
     rows: Vec<usize>,
     /// The rollups that the hour consists of, with the latest import last.
     layers: Vec<Hour>,
+    /// Whether an import overlaps the hour, but is in none of its layers.
+    lacks_import: bool,
+    /// Whether an import has taken the place of a layer.
+    is_replaced: bool,
+    /// Whether an import overlaps the previous hour, and is in none of this hour's layers.
+    follows_overlap: bool,
 }
 
 impl HourRows {
     fn add(&mut self, mut new: Hour) {
+        self.lacks_import &= !new.overlaps;
+        self.follows_overlap = false;
+
         let has_same_samples = |old: &Hour| new.overlaps && new.has_same_samples(*old);
         if let Some(index) = self.layers.iter().rposition(has_same_samples) {
             let replaced = self.layers.remove(index);
             new.overlaps = replaced.overlaps;
+            self.is_replaced = true;
         }
         self.layers.push(new);
     }
 
     fn is_estimate(&self) -> bool {
-        self.layers.iter().any(|layer| layer.overlaps)
+        self.lacks_import || self.layers.iter().any(|layer| layer.overlaps)
     }
 
     /// Replaces the hour's rows by the combination of its layers.
@@ -116,14 +238,15 @@ impl HourRows {
         let Some(mut combined) = self.layers.iter().copied().reduce(Hour::under) else {
             return;
         };
-        if combined.overlaps {
-            combined.quality_byte = combined.quality_byte.worse(QualityByte::ESTIMATE);
-        }
+
+        // The worst quality may be that of a layer without a mean.
+        let mean = Some(combined.mean).filter(|mean| !mean.is_nan());
+        let stored = StoredValue::from_columns(mean, None, combined.quality_byte.quality_code());
 
         // Further rows lose their weight. They cannot be removed, because rows are found by index.
         for row in &self.rows {
             base.value[*row] = combined.mean;
-            base.quality_byte[*row] = combined.quality_byte;
+            base.quality_byte[*row] = stored.quality_byte;
             base.rollups.insert(*row, combined.rollup);
             combined.rollup.held_ms = 0.0;
         }
@@ -137,7 +260,7 @@ impl HourRows {
 
 /// Adds a range of `overlay` to `base`. Where it overlaps a rollup, its rows of that hour are merged
 /// into that rollup.
-pub(crate) fn overlay_rows(
+fn overlay_rows(
     base: &mut Rows,
     base_rollups: &mut RollupsByHour,
     overlay: &Rows,
@@ -170,9 +293,8 @@ pub(crate) fn overlay_rows(
         {
             hour_rows.add(new);
             hour_rows.write(base);
-            // The overlay may have replaced the last sample of this hour.
-            if hour_rows.is_estimate() {
-                base_rollups.doubt_held_value(base, hour + 1);
+            if new.overlaps {
+                base_rollups.doubt_next_hour(hour);
             }
         } else {
             base.extend(overlay, from..until);
@@ -303,7 +425,6 @@ impl Hour {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stored_value::StoredValue;
     use crate::trend::trend;
 
     fn push_half_hours(rows: &mut Rows, half_hours: Range<i32>, mean: f64) {

@@ -25,6 +25,11 @@ impl QualityByte {
         Self(quality_code & (NO_VALUE - 1))
     }
 
+    /// Returns the byte for a sample that has this quality, but no value.
+    pub(crate) const fn without_value(self) -> Self {
+        Self(self.quality_code() | NO_VALUE)
+    }
+
     /// Returns the quality code as it is sent on the wire.
     pub const fn quality_code(self) -> u8 {
         self.0 & (NO_VALUE - 1)

@@ -5,7 +5,7 @@ use labkeeper_disk::simulated::SimulatedDisk;
 use labkeeper_history::files::Tier;
 use labkeeper_history::gap::Gap;
 use labkeeper_history::import::ImportBatch;
-use labkeeper_history::query::QueryContext;
+use labkeeper_history::query::{QueryContext, QueryResult};
 use labkeeper_history::rows::Rows;
 use labkeeper_history::trend::{HOUR_MS, trend};
 use std::ops::RangeInclusive;
@@ -58,16 +58,18 @@ fn describe(rows: &Rows, gaps: &[Gap], first_hour: i64) -> Vec<String> {
     (0..trend.time_ms.len()).map(describe).collect()
 }
 
-fn history_of(node: &TestNode) -> (Rows, Vec<Gap>) {
+fn result_of(node: &TestNode) -> QueryResult {
     let context = QueryContext {
         now_ms: 10_000_000_000,
         ..QueryContext::default()
     };
-    let mut result = node
-        .recorder
+    node.recorder
         .query(&level(), 0, 3 * HOUR_MS, &context, ALL)
-        .expect("within the row limit");
+        .expect("within the row limit")
+}
 
+fn history_of(node: &TestNode) -> (Rows, Vec<Gap>) {
+    let mut result = result_of(node);
     assert_eq!(result.runs.len(), 1);
     (result.runs.remove(0).rows, result.gaps)
 }
@@ -258,4 +260,48 @@ fn rollup_that_starts_within_an_hour_does_not_reach_into_the_next() {
 
     let (rows, gaps) = history_of(&node_with_rollups(&hours, AFTER_MERGE));
     assert_eq!(describe(&rows, &gaps, 1)[0], "20.0 in 20..20 good");
+}
+
+/// Returns the quality of each row of the first three hours, with its unit.
+fn qualities(node: &TestNode) -> Vec<String> {
+    let mut qualities = vec![];
+    for run in result_of(node).runs {
+        let keywords = run
+            .rows
+            .quality_byte
+            .iter()
+            .map(|byte| byte.quality().as_str());
+        qualities.extend(keywords.map(|keyword| format!("{} {keyword}", run.unit)));
+    }
+    qualities
+}
+
+#[test]
+fn correction_in_another_unit_is_uncertain() {
+    let hours = SimulatedDisk::default();
+    import_expired(&hours, 3, (0..=59, 10.0));
+
+    let mut in_metres = batch((20..=30, 0.02));
+    in_metres.tags[0].unit = "m".into();
+    import_batch_expired(&hours, 4, in_metres);
+
+    let node = node_with_rollups(&hours, BEFORE_MERGE);
+    assert_eq!(
+        qualities(&node),
+        ["mm uncertain:source", "m uncertain:source"]
+    );
+}
+
+#[test]
+fn imported_value_goes_on_after_the_rollup_that_it_overlaps() {
+    let hours = SimulatedDisk::default();
+    import_expired(&hours, 3, (0..=59, 10.0));
+
+    let mut two_samples = batch((30..=170, 20.0));
+    two_samples.samples.drain(1..140);
+    two_samples.hold_ms = 10 * HOUR_MS;
+    let mut node = node_with_rollups(&hours, BEFORE_MERGE);
+    import(&mut node, BEFORE_MERGE * DAY, two_samples);
+
+    assert_eq!(hours_of(&node)[1], "20.0 in 20..20 good");
 }

@@ -6,7 +6,7 @@ use crate::recorder::Recorder;
 use crate::sources::{SourceScan, SourceSet};
 use labkeeper_history::files::DAY_MS;
 use labkeeper_history::gap::GapDetail;
-use labkeeper_history::hourly::{build_own_rollups, has_outdated_rollups};
+use labkeeper_history::hourly::{BEFORE_MIDNIGHT_MS_MAX, build_own_rollups, has_outdated_rollups};
 use labkeeper_history::import::import_segment;
 use labkeeper_history::import_periods::HOLD_MS_MAX;
 use labkeeper_history::query::{
@@ -221,7 +221,7 @@ impl<'r> SegmentQuery<'r> {
         // value.
         let since_ms = recorded_since_ms(&parts, period.start);
         let mut readings = read(recorded, since_ms)?;
-        let is_older = since_ms < period.start.saturating_sub(DAY_MS);
+        let is_older = since_ms < period.start.saturating_sub(DAY_MS + BEFORE_MIDNIGHT_MS_MAX);
         if is_older && !has_usable_reading(&readings, since_ms + 1..period.start + 1) {
             readings = read(&mut self.earlier(Layers::Recorded), since_ms)?;
         }
