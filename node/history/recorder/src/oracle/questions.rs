@@ -1,5 +1,6 @@
 //! Asks the node and the reference the same random questions.
 
+use super::changed_hours::Exceptions;
 use super::reference::{SLOT_MS, Slot};
 use super::week::{DAY, HOUR, START, TAGS, Week};
 use crate::former_names::{PreviousName, QueriedTag};
@@ -12,7 +13,7 @@ use labkeeper_history::wide::{Cell, WideTable};
 use labkeeper_history::wire;
 use labkeeper_parquet::HistoryFile;
 use rand::RngExt as _;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::ops::Range;
 
@@ -20,6 +21,8 @@ const QUESTIONS: usize = 2;
 const EXPORT_ONE_IN: usize = 6;
 /// The history's periods can differ from whole slots by a few milliseconds.
 const TOLERANCE_SLOTS: f64 = 0.001;
+/// A changed hour can lose or repeat the 400 ms by which a chunk starts before midnight.
+const CHANGED_TOLERANCE_SLOTS: f64 = 0.007;
 const VALUE_MAX: f64 = 1_000.0;
 
 /// The values of one unit in one interval. Time is in slots.
@@ -32,9 +35,10 @@ struct Totals {
     quality: &'static str,
 }
 
-type Intervals = BTreeMap<(i64, String), Totals>;
+/// By the first slot and the unit.
+type Intervals<'u> = BTreeMap<(i64, &'u str), Totals>;
 
-fn add(intervals: &mut Intervals, key: (i64, &str), more: Totals) {
+fn add<'u>(intervals: &mut Intervals<'u>, key: (i64, &'u str), more: Totals) {
     let merge = |all: &mut Totals| {
         all.held += more.held;
         all.area += more.area;
@@ -44,15 +48,19 @@ fn add(intervals: &mut Intervals, key: (i64, &str), more: Totals) {
             all.quality = more.quality;
         }
     };
-    intervals
-        .entry((key.0, key.1.to_owned()))
-        .and_modify(merge)
-        .or_insert(more);
+
+    // Most slots continue the last interval, which needs no search.
+    match intervals.last_entry().filter(|last| *last.key() == key) {
+        Some(last) => merge(last.into_mut()),
+        None => {
+            intervals.entry(key).and_modify(merge).or_insert(more);
+        }
+    }
 }
 
-fn agree(one: &Totals, other: &Totals) -> bool {
-    (one.held - other.held).abs() < TOLERANCE_SLOTS
-        && (one.area - other.area).abs() < TOLERANCE_SLOTS * VALUE_MAX
+fn agree(one: &Totals, other: &Totals, tolerance: f64) -> bool {
+    (one.held - other.held).abs() < tolerance
+        && (one.area - other.area).abs() < tolerance * VALUE_MAX
         && one.min.total_cmp(&other.min).is_eq()
         && one.max.total_cmp(&other.max).is_eq()
         && one.quality == other.quality
@@ -62,6 +70,7 @@ pub(super) fn ask(week: &mut Week) -> Result<(), String> {
     for (tag, name) in TAGS.iter().enumerate() {
         let series = queried_tag(week, tag);
         let slots = week.references[tag].slots(START..week.now);
+        let exceptions = week.changed_hours[tag].exceptions(&week.references[tag], week.now);
 
         let mut questions = vec![(START..week.now, HOUR)];
         questions.extend((0..QUESTIONS).map(|_| draw_question(week)));
@@ -80,17 +89,20 @@ pub(super) fn ask(week: &mut Week) -> Result<(), String> {
             };
 
             let result = query(week, &series, &period, interval);
-            compare_trend(&result, &slots, &period, interval).map_err(describe)?;
+            compare_trend(&result, &slots, &period, interval, &exceptions).map_err(describe)?;
 
             let result = query(week, &series, &period, 0);
-            compare_trend(&result, &slots, &period, interval).map_err(describe)?;
-            compare_statistics(&result, &slots, &period).map_err(describe)?;
+            compare_trend(&result, &slots, &period, interval, &exceptions).map_err(describe)?;
+            let is_exact = !exceptions.reach_into(&period);
+            if is_exact {
+                compare_statistics(&result, &slots, &period).map_err(describe)?;
+            }
             if number == exported {
                 let exported = export(week, &series, &period);
                 compare_rows(&rows_of(&exported), &rows_of(&result))
                     .map_err(|text| describe(format!("exported {text}")))?;
             }
-            if period.start > week.kept_since() {
+            if is_exact && period.start > week.kept_since() {
                 compare_samples(&result, &slots, &period).map_err(describe)?;
                 compare_cells(&result, &slots, &period).map_err(describe)?;
             }
@@ -275,13 +287,58 @@ fn slot_at(slots: &[Slot], slot: i64) -> Slot {
     slots[usize::try_from(slot - START).expect("within the week")]
 }
 
-#[expect(clippy::cast_precision_loss, reason = "a slot is short")]
 fn compare_trend(
     result: &QueryResult,
     slots: &[Slot],
     period: &Range<i64>,
     interval: i64,
+    exceptions: &Exceptions,
 ) -> Result<(), String> {
+    let actual = actual_trend(result, period, interval);
+    let expected = expected_trend(slots, period, interval);
+    let mut unlike_both = None;
+
+    for key in differences(&actual, &expected, TOLERANCE_SLOTS) {
+        let (start, _) = *key;
+        if exceptions.reach_into(&(start..start + interval)) {
+            let mut units = actual.range((start, "")..(start + 1, ""));
+            let is_good = units.all(|(_, totals)| totals.quality == "good");
+            let unlike_both: &BTreeSet<i64> = unlike_both.get_or_insert_with(|| {
+                let replaced = expected_trend(&exceptions.replaced, period, interval);
+                &starts_unlike(&actual, &expected) & &starts_unlike(&actual, &replaced)
+            });
+
+            // A day can have both exact and replaced hours. Each of them is also asked by itself.
+            if !is_good || !unlike_both.contains(&start) || interval > HOUR {
+                continue;
+            }
+        }
+
+        let (actual, expected) = (actual.get(key), expected.get(key));
+        return Err(format!("{key:?} has {actual:?}, not {expected:?}"));
+    }
+    Ok(())
+}
+
+/// Returns the first slots of the intervals that differ by more than a changed hour may.
+fn starts_unlike(actual: &Intervals<'_>, expected: &Intervals<'_>) -> BTreeSet<i64> {
+    let keys = differences(actual, expected, CHANGED_TOLERANCE_SLOTS);
+    keys.map(|(start, _)| *start).collect()
+}
+
+fn differences<'i>(
+    actual: &'i Intervals<'i>,
+    expected: &'i Intervals<'i>,
+    tolerance: f64,
+) -> impl Iterator<Item = &'i (i64, &'i str)> {
+    actual.keys().chain(expected.keys()).filter(move |key| {
+        let both = actual.get(key).zip(expected.get(key));
+        !both.is_some_and(|(actual, expected)| agree(actual, expected, tolerance))
+    })
+}
+
+#[expect(clippy::cast_precision_loss, reason = "a slot is short")]
+fn actual_trend<'r>(result: &'r QueryResult, period: &Range<i64>, interval: i64) -> Intervals<'r> {
     let mut actual = Intervals::new();
     for run in &result.runs {
         let end_ms = result.end_of_run(run, period.end * SLOT_MS);
@@ -308,7 +365,10 @@ fn compare_trend(
             add(&mut actual, (time_ms / SLOT_MS, &run.unit), totals);
         }
     }
+    actual
+}
 
+fn expected_trend(slots: &[Slot], period: &Range<i64>, interval: i64) -> Intervals<'static> {
     let mut expected = Intervals::new();
     for slot in period.clone() {
         let Slot { sample, held } = slot_at(slots, slot);
@@ -325,17 +385,7 @@ fn compare_trend(
         };
         add(&mut expected, (slot - slot % interval, unit), totals);
     }
-
-    for key in actual.keys().chain(expected.keys()) {
-        let (actual, expected) = (actual.get(key), expected.get(key));
-        if !actual
-            .zip(expected)
-            .is_some_and(|(actual, expected)| agree(actual, expected))
-        {
-            return Err(format!("{key:?} has {actual:?}, not {expected:?}"));
-        }
-    }
-    Ok(())
+    expected
 }
 
 fn rows_of(result: &QueryResult) -> Vec<(i64, (Option<f64>, &str))> {

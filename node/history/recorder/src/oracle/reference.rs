@@ -8,7 +8,7 @@ pub(super) const SLOT_MS: i64 = 60_000;
 /// A number with its unit. A bad reading has no number.
 pub(super) type Reading = (Option<f64>, &'static str);
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Reference {
     pub(super) recorded: BTreeMap<i64, Reading>,
     pub(super) recorded_slots: BTreeSet<i64>,
@@ -66,6 +66,12 @@ impl Reference {
 
         self.imported.retain(|slot, _| !period.contains(slot));
         count
+    }
+
+    /// Returns whether an import has a sample or a value in a recorded slot.
+    pub(super) fn is_corrected(&self, slot: i64) -> bool {
+        let is_imported = self.imported_slots.contains(&slot) || self.imported.contains_key(&slot);
+        is_imported && self.recorded_slots.contains(&slot)
     }
 
     /// Returns the slots of a period. No sample may be earlier.

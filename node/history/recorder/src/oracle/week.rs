@@ -1,5 +1,6 @@
 //! Draws the events of a week, and applies them to a node and to the reference.
 
+use super::changed_hours::ChangedHours;
 use super::reference::{Reading, Reference, SLOT_MS};
 use super::sink::Sink;
 use crate::compactor::{Compactor, Retention};
@@ -35,6 +36,7 @@ pub(super) struct Week {
     pub(super) random: StdRng,
     pub(super) node: TestNode,
     pub(super) references: [Reference; 2],
+    pub(super) changed_hours: [ChangedHours; 2],
     pub(super) sink: Sink,
     /// The present slot.
     pub(super) now: i64,
@@ -44,6 +46,8 @@ pub(super) struct Week {
     disks: [SimulatedDisk; 2],
     compactor: Compactor,
     keep_days: i64,
+    /// Whether imports and removals may change expired hours.
+    may_replace: bool,
     unit: &'static str,
     epoch: u64,
     /// The owner's next record, or `None` if there is no owner.
@@ -82,7 +86,7 @@ fn sample(tag: usize, slot: i64, (number, _): Reading) -> TagSample {
 }
 
 impl Week {
-    pub(super) fn new(mut random: StdRng) -> Self {
+    pub(super) fn new(mut random: StdRng, may_replace: bool) -> Self {
         let disks = Default::default();
         let now = START + DAY + HOUR;
         let (node, compactor) = start(&disks, now);
@@ -92,12 +96,14 @@ impl Week {
             random,
             node,
             references: Default::default(),
+            changed_hours: Default::default(),
             sink: Sink::default(),
             now,
             events: vec![format!("keep {keep_days} days")],
             disks,
             compactor,
             keep_days,
+            may_replace,
             unit: "K",
             epoch: 0,
             next_record: None,
@@ -349,9 +355,13 @@ impl Week {
     /// Takes back a period of one tag.
     fn remove_imports(&mut self) {
         let tag = self.random.random_range(0..TAGS.len());
-        let Some(period) = self.draw_removal(tag) else {
-            return;
-        };
+        if let Some(period) = self.draw_removal(tag) {
+            self.remove(tag, period);
+        }
+    }
+
+    fn remove(&mut self, tag: usize, period: Range<i64>) {
+        self.note_change(tag, period.clone());
         self.events
             .push(format!("remove {period:?} of {}", TAGS[tag]));
 
@@ -385,31 +395,40 @@ impl Week {
         import(&mut self.node, second(self.now), Batch::Removal(batch));
     }
 
-    /// Draws a period around an imported sample. Where samples have expired, the period has whole
-    /// hours, and must not divide what their rollups have combined.
+    /// Notes which expired hours of a period have imports over their recorded samples.
+    fn note_change(&mut self, tag: usize, period: Range<i64>) {
+        let expired = period.start..period.end.min(self.kept_since());
+        self.changed_hours[tag].add(&self.references[tag], expired);
+    }
+
+    /// Draws a period around an imported sample.
     fn draw_removal(&mut self, tag: usize) -> Option<Range<i64>> {
         let reference = &self.references[tag];
         let centre = *reference.imported.keys().choose(&mut self.random)?;
         let [before, after] = [(); 2].map(|()| self.random.random_range(0..8 * HOUR));
-        let mut period = (centre - before).max(START)..(centre + after + 1).min(self.now);
+        let period = (centre - before).max(START)..(centre + after + 1).min(self.now);
+        let period = self.widen_removal(tag, period);
 
+        let mut expired = period.start..period.end.min(self.kept_since());
+        let is_exact = !expired.any(|slot| self.references[tag].is_corrected(slot));
+        (is_exact || self.may_replace).then_some(period)
+    }
+
+    /// Where samples have expired, a removal has whole hours. It must also not divide what their
+    /// rollups have combined.
+    fn widen_removal(&self, tag: usize, mut period: Range<i64>) -> Range<i64> {
         let kept_since = self.kept_since();
         if period.start < kept_since {
             period.start -= period.start % HOUR;
         }
+
+        let imported_slots = &self.references[tag].imported_slots;
         while period.end < kept_since
-            && (period.end % HOUR > 0 || reference.imported_slots.contains(&period.end))
+            && (period.end % HOUR > 0 || imported_slots.contains(&period.end))
         {
             period.end += 1;
         }
-
-        let is_corrected = |slot: i64| {
-            let is_imported =
-                reference.imported_slots.contains(&slot) || reference.imported.contains_key(&slot);
-            is_imported && reference.recorded_slots.contains(&slot)
-        };
-        let mut expired = period.start..period.end.min(kept_since);
-        (!expired.any(is_corrected)).then_some(period)
+        period
     }
 
     /// Imports a file with one or two columns, in one or more batches. Each tag has its present
@@ -429,7 +448,7 @@ impl Week {
                 slots.extend(Some(slot).filter(|slot| *slot < self.now));
                 slot += self.random.random_range(1..step_max);
             }
-            if self.is_allowed(tag, &slots, *hold) {
+            if self.is_allowed(tag, &slots, *hold) || self.prepare_replacement(tag, &slots) {
                 rows.extend(slots.into_iter().map(|slot| (slot, tag)));
             }
         }
@@ -440,6 +459,27 @@ impl Week {
         for rows in rows.chunks(self.random.random_range(3..50)) {
             self.import_batch(rows, holds);
         }
+    }
+
+    /// Removes the earlier imports under these samples, as `--replace` does. Returns `false` if they
+    /// must not replace anything.
+    fn prepare_replacement(&mut self, tag: usize, slots: &[i64]) -> bool {
+        let (Some(&first), Some(&last)) = (slots.first(), slots.last()) else {
+            return false;
+        };
+        // A correction belongs under the name with which its samples were recorded.
+        let is_former = self.name_at(tag, first - 1) != self.name_at(tag, self.now);
+        if !self.may_replace || is_former {
+            return false;
+        }
+
+        self.remove(tag, self.widen_removal(tag, first..last + 1));
+
+        // Without the restart, the samples could continue an import from before the removed period.
+        if !self.references[tag].last_import.is_empty() {
+            self.crash();
+        }
+        true
     }
 
     /// Returns whether samples leave the expired part of the history as it is, except for its gaps.
@@ -475,7 +515,12 @@ impl Week {
         for &(slot, tag) in rows {
             let reading = self.reading(false);
             let name = self.name_at(tag, self.now);
+            let previous = self.references[tag].last_import.get(name).copied();
             self.references[tag].import(name, slot, reading, holds[tag]);
+
+            let held_since =
+                previous.filter(|previous| (0..=holds[tag]).contains(&(slot - previous)));
+            self.note_change(tag, held_since.unwrap_or(slot)..slot + 1);
             samples.push(sample(tag, slot, reading));
         }
 
