@@ -400,7 +400,6 @@ fn cover_gaps(part: &TagPart<'_>, gaps: &mut GapSet) -> Extent {
         gaps.fill(&chunk);
     }
 
-    let pauses = own_gaps.periods_within(i64::MIN..i64::MAX);
     extent.gaps = own_gaps.into_vec();
     if chunks_with_tag(part).any(|chunk| chunk.span.inputs.is_none()) {
         let is_in_gap = |time_ms: i64| {
@@ -408,7 +407,7 @@ fn cover_gaps(part: &TagPart<'_>, gaps: &mut GapSet) -> Extent {
                 || gaps.within(time_ms..time_ms + 1).next().is_some()
         };
         let corrected_ms =
-            single_sample_times(part, &pauses).filter(|time_ms| !is_in_gap(*time_ms));
+            uncovered_sample_times(part, &extent.gaps).filter(|time_ms| !is_in_gap(*time_ms));
         let hours: Vec<i64> = corrected_ms
             .map(|time_ms| time_ms.div_euclid(HOUR_MS))
             .collect();
@@ -417,19 +416,19 @@ fn cover_gaps(part: &TagPart<'_>, gaps: &mut GapSet) -> Extent {
     extent
 }
 
-/// Returns the times of the rows that have no neighbour, and so lie within their part's own gaps.
-fn single_sample_times<'p>(
+/// Returns the times of the rows that lie in their part's own gaps, because no neighbour follows them.
+fn uncovered_sample_times<'p>(
     part: &'p TagPart<'_>,
-    own_gaps: &'p [Range<i64>],
+    own_gaps: &'p [Gap],
 ) -> impl Iterator<Item = i64> + 'p {
     let columns = part.pieces.iter().map(|piece| &piece.rows.time_ms);
     columns.flat_map(move |times_ms| {
         own_gaps.iter().flat_map(move |gap| {
-            let first = times_ms.partition_point(|time_ms| *time_ms <= gap.start);
+            let first = times_ms.partition_point(|time_ms| *time_ms < gap.from_ms);
             times_ms[first..]
                 .iter()
                 .copied()
-                .take_while(move |time_ms| *time_ms < gap.end)
+                .take_while(move |time_ms| *time_ms < gap.to_ms)
         })
     })
 }

@@ -6,6 +6,7 @@ use labkeeper_history::files::Tier;
 use labkeeper_history::gap::Gap;
 use labkeeper_history::import::ImportBatch;
 use labkeeper_history::query::{QueryContext, QueryResult};
+use labkeeper_history::record::{TagHeader, TagSample};
 use labkeeper_history::rows::Rows;
 use labkeeper_history::trend::{HOUR_MS, trend};
 use std::ops::RangeInclusive;
@@ -304,4 +305,27 @@ fn imported_value_goes_on_after_the_rollup_that_it_overlaps() {
     import(&mut node, BEFORE_MERGE * DAY, two_samples);
 
     assert_eq!(hours_of(&node)[1], "20.0 in 20..20 good");
+}
+
+#[test]
+fn last_sample_before_a_pause_makes_its_hour_uncertain() {
+    let hours = SimulatedDisk::default();
+    import_expired(&hours, 3, (0..=179, 10.0));
+
+    // The other tag has no pause, so all samples are in one chunk.
+    let mut with_pause = batch((50..=130, 20.0));
+    with_pause.tags.push(TagHeader {
+        number: 1,
+        tag: "bank/supply".into(),
+        ..with_pause.tags[0].clone()
+    });
+    let other = with_pause.samples.clone().into_iter();
+    with_pause.samples.drain(11..75);
+    with_pause
+        .samples
+        .extend(other.map(|sample| TagSample { tag: 1, ..sample }));
+    import_batch_expired(&hours, 4, with_pause);
+
+    let node = node_with_rollups(&hours, BEFORE_MERGE);
+    assert_eq!(hours_of(&node)[1], "10.0 in 10..20 uncertain:source");
 }
