@@ -8,9 +8,14 @@ use super::week::{HOUR, START};
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-/// The first slots of the hours whose recorded samples were changed after they had expired.
+/// The hours whose recorded samples were changed when they were older than `keep`.
 #[derive(Default)]
-pub(super) struct ChangedHours(BTreeSet<i64>);
+pub(super) struct ChangedHours {
+    /// Their first slots.
+    all: BTreeSet<i64>,
+    /// Those whose samples a compaction had already deleted.
+    expired: BTreeSet<i64>,
+}
 
 /// Where and how an answer may differ from the reference.
 #[derive(Default)]
@@ -30,7 +35,7 @@ impl Exceptions {
 
 impl ChangedHours {
     /// Adds the hours of a period in which imports meet the recording.
-    pub(super) fn add(&mut self, reference: &Reference, period: Range<i64>) {
+    pub(super) fn add(&mut self, reference: &Reference, period: Range<i64>, expired_until: i64) {
         // An import that lasts until a recording starts has given it its first value.
         let is_handed_on = |slot: &i64| {
             reference.imported_slots.contains(&(slot - 1))
@@ -42,17 +47,22 @@ impl ChangedHours {
         let corrected = period
             .filter(|slot| reference.is_corrected(*slot))
             .chain(handed_on);
-        self.0.extend(corrected.map(|slot| slot - slot % HOUR));
+        for hour in corrected.map(|slot| slot - slot % HOUR) {
+            self.all.insert(hour);
+            if hour < expired_until {
+                self.expired.insert(hour);
+            }
+        }
     }
 
     pub(super) fn exceptions(&self, reference: &Reference, now: i64) -> Exceptions {
-        if self.0.is_empty() {
+        if self.all.is_empty() {
             return Exceptions::default();
         }
 
         // An inexact value holds into the next hour, and on until a good reading.
         let mut hours = BTreeSet::new();
-        for &first in &self.0 {
+        for &first in &self.all {
             let mut later = reference.recorded.range(first + HOUR..);
             let reading = later.find(|(_, (number, _))| number.is_some());
             let last = reading.map_or(now, |(slot, _)| *slot);
@@ -61,7 +71,7 @@ impl ChangedHours {
         }
 
         let mut without_readings = reference.clone();
-        let is_changed = |slot: i64| self.0.contains(&(slot - slot % HOUR));
+        let is_changed = |slot: i64| self.expired.contains(&(slot - slot % HOUR));
         without_readings
             .recorded
             .retain(|slot, _| !is_changed(*slot));

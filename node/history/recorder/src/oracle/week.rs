@@ -46,6 +46,8 @@ pub(super) struct Week {
     disks: [SimulatedDisk; 2],
     compactor: Compactor,
     keep_days: i64,
+    /// The first slot whose samples the last compaction has kept.
+    expired_until: i64,
     /// Whether imports and removals may change expired hours.
     may_replace: bool,
     unit: &'static str,
@@ -103,6 +105,7 @@ impl Week {
             disks,
             compactor,
             keep_days,
+            expired_until: START,
             may_replace,
             unit: "K",
             epoch: 0,
@@ -173,6 +176,7 @@ impl Week {
         self.compactor
             .round(self.now * SLOT_MS, retention, true)
             .expect("disk space");
+        self.expired_until = self.kept_since();
 
         // Without any memory, a node would also drop the chunks that are in no file yet.
         let mut head = self.node.recorder.head.write();
@@ -398,7 +402,7 @@ impl Week {
     /// Notes which expired hours of a period have imports over their recorded samples.
     fn note_change(&mut self, tag: usize, period: Range<i64>) {
         let expired = period.start..period.end.min(self.kept_since());
-        self.changed_hours[tag].add(&self.references[tag], expired);
+        self.changed_hours[tag].add(&self.references[tag], expired, self.expired_until);
     }
 
     /// Draws a period around an imported sample.
