@@ -65,14 +65,21 @@ pub(crate) fn steps<'r>(
 
 impl QueryResult {
     /// Returns until when the last value of a run can hold: until another unit or type begins, or
-    /// else until `to_ms`.
+    /// else until `to_ms`. The run must be one of this result's own.
     pub fn end_of_run(&self, run: &SampleRun, to_ms: i64) -> i64 {
         let last_ms = run.rows.time_ms.last();
-        let next = self
+        let begun = self
             .runs
             .partition_point(|other| other.rows.time_ms.first() <= last_ms);
 
-        let next_ms = self.runs.get(next).map(|next| next.rows.time_range().start);
+        // A rollup in another unit can start at the time of the run's last sample.
+        let starts_at_last = |other: &&SampleRun| {
+            other.rows.time_ms.first() == last_ms && !std::ptr::eq(*other, run)
+        };
+        let simultaneous = self.runs[..begun].last().filter(starts_at_last);
+
+        let next = simultaneous.or(self.runs.get(begun));
+        let next_ms = next.map(|next| next.rows.time_range().start);
         next_ms.unwrap_or(to_ms).min(to_ms)
     }
 }
