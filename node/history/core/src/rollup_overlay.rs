@@ -103,7 +103,7 @@ impl RollupsByHour {
     }
 }
 
-/// Overlays imports on the runs of a tag, and keeps track of the hours that are no longer exact.
+/// Overlays imports on the runs of a tag, and keeps track of the hours that become inexact.
 #[derive(Default)]
 pub(crate) struct RollupOverlay {
     /// In the order of the runs.
