@@ -4,7 +4,7 @@
 //! have good quality. A good answer is exact, or is exact without the changed hours' readings.
 
 use super::reference::{Reference, Slot};
-use super::week::{HOUR, START};
+use super::week::{DAY, HOUR, START};
 use std::collections::BTreeSet;
 use std::ops::Range;
 
@@ -35,7 +35,12 @@ impl Exceptions {
 
 impl ChangedHours {
     /// Adds the hours of a period in which imports meet the recording.
-    pub(super) fn add(&mut self, reference: &Reference, period: Range<i64>, expired_until: i64) {
+    pub(super) fn add(
+        &mut self,
+        reference: &Reference,
+        period: Range<i64>,
+        expired_days: &BTreeSet<i64>,
+    ) {
         // An import that lasts until a recording starts has given it its first value.
         let is_handed_on = |slot: &i64| {
             reference.imported_slots.contains(&(slot - 1))
@@ -49,7 +54,7 @@ impl ChangedHours {
             .chain(handed_on);
         for hour in corrected.map(|slot| slot - slot % HOUR) {
             self.all.insert(hour);
-            if hour < expired_until {
+            if expired_days.contains(&(hour / DAY)) {
                 self.expired.insert(hour);
             }
         }
