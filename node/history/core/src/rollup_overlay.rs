@@ -141,15 +141,19 @@ impl RollupOverlay {
         overlay_rows(base, &mut self.by_run[run], overlay, rows, extent);
     }
 
-    /// Returns the ends of the overlapped hours that no rollup follows.
+    /// Returns the ends of the overlapped hours at which no rollup starts.
     pub(crate) fn open_ends_ms(&self) -> BTreeSet<i64> {
-        let has_rollup = |hour: &i64| self.by_run.iter().any(|run| run.hours.contains_key(hour));
+        let starts_with_rollup = |hour: &i64| {
+            let of_hour = self.by_run.iter().filter_map(|run| run.hours.get(hour));
+            let mut layers = of_hour.flat_map(|rows| &rows.layers);
+            layers.any(|layer| layer.from_ms == hour * HOUR_MS)
+        };
 
         let hours = self.by_run.iter().flat_map(|index| &index.hours);
         let overlapped = hours.filter(|(_, rows)| rows.is_estimate() || rows.is_replaced);
         let next_hours = overlapped.map(|(hour, _)| hour + 1);
         next_hours
-            .filter(|hour| !has_rollup(hour))
+            .filter(|hour| !starts_with_rollup(hour))
             .map(|hour| hour * HOUR_MS)
             .collect()
     }

@@ -308,6 +308,21 @@ fn imported_value_goes_on_after_the_rollup_that_it_overlaps() {
 }
 
 #[test]
+fn imported_value_goes_on_before_a_rollup_that_starts_late() {
+    let hours = SimulatedDisk::default();
+    import_expired(&hours, 3, (0..=59, 10.0));
+    import_expired(&hours, 4, (100..=119, 30.0));
+
+    let mut two_samples = batch((30..=80, 20.0));
+    two_samples.samples.drain(1..50);
+    two_samples.hold_ms = 10 * HOUR_MS;
+    let mut node = node_with_rollups(&hours, BEFORE_MERGE);
+    import(&mut node, BEFORE_MERGE * DAY, two_samples);
+
+    assert_eq!(hours_of(&node)[1], "24.9 in 20..30 uncertain:source");
+}
+
+#[test]
 fn last_sample_before_a_pause_makes_its_hour_uncertain() {
     let hours = SimulatedDisk::default();
     import_expired(&hours, 3, (0..=179, 10.0));

@@ -20,10 +20,10 @@ const QUESTIONS_PER_EVENT: f64 = 0.3;
 /// which they have found faults. The other weeks avoid inexact hours.
 const REPLACING_SEED_MIN: u64 = 100_000;
 /// Each of these has found a fault.
-const SEEDS: [u64; 31] = [
+const SEEDS: [u64; 32] = [
     9, 119, 163, 287, 556, 2236, 3135, 3177, 10_428, 10_652, 30_017, 40_838, 41_152, 42_038,
     42_043, 43_011, 44_245, 44_400, 44_607, 45_035, 51_001, 51_886, 100_000, 100_132, 100_624,
-    100_684, 101_668, 101_904, 200_297, 200_864, 201_380,
+    100_684, 101_668, 101_904, 200_297, 200_864, 201_380, 202_508,
 ];
 
 #[test]
