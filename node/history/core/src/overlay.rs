@@ -11,7 +11,7 @@ use crate::gap::Gap;
 use crate::gap_set::GapSet;
 use crate::hourly::BEFORE_MIDNIGHT_MS_MAX;
 use crate::imported_time::ImportedTime;
-use crate::query::{ChunkInfo, QueryResult, SampleRun, TagPart, TagPiece};
+use crate::query::{ChunkInfo, QueryResult, SampleRun, TagPart, TagPiece, needed_since_ms};
 use crate::removal::corrected_hours;
 use crate::rollup_overlay::{Extent, RollupOverlay, hours_outside_gaps};
 use crate::rows::Rows;
@@ -45,7 +45,8 @@ pub(crate) fn apply(
         overlay.begin_import(runs, part, &extent);
 
         // If a part ends before the range starts, only its last value can still be in effect.
-        let ends_before_range = part.chunks.iter().all(|chunk| chunk.span.to_ms < from_ms);
+        let since_ms = needed_since_ms(from_ms, part.is_hourly);
+        let ends_before_range = part.chunks.iter().all(|chunk| chunk.span.to_ms < since_ms);
         for piece in &part.pieces {
             let rows: &Rows = &piece.rows;
             let until = rows.first_row_from(to_ms);

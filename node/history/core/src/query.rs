@@ -17,6 +17,7 @@ use crate::record::{ChunkHeader, Loss, READ_ONLY_CAUSE};
 use crate::rows::Rows;
 use crate::setpoints::remove_repetitions;
 use crate::span::ChunkSpan;
+use crate::trend::HOUR_MS;
 use labkeeper_model::Epoch;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -150,6 +151,18 @@ impl<'c> TagPart<'c> {
     }
 }
 
+/// Returns the time from which a query that starts at `from_ms` needs all rows of a source. Of the
+/// earlier rows, it needs only the last.
+///
+/// An hour is uncertain if the previous one is inexact, and each rollup of that hour can show this.
+pub const fn needed_since_ms(from_ms: i64, is_hourly: bool) -> i64 {
+    if is_hourly {
+        (from_ms.div_euclid(HOUR_MS) - 1).saturating_mul(HOUR_MS)
+    } else {
+        from_ms
+    }
+}
+
 /// Builds the result for `from <= time < to`.
 pub fn build_result(
     mut parts: Vec<TagPart<'_>>,
@@ -273,7 +286,7 @@ pub(crate) fn assemble(
         };
         let until_ms = successor_start_ms(last.span.epoch).min(to_ms);
         // If a part ends before the range starts, only its last value can still be in effect.
-        let ends_before_range = end_ms(last.span) < since_ms;
+        let ends_before_range = end_ms(last.span) < needed_since_ms(since_ms, part.is_hourly);
         for TagPiece { unit, kind, rows } in &part.pieces {
             if runs
                 .last()

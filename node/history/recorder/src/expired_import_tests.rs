@@ -59,18 +59,18 @@ fn describe(rows: &Rows, gaps: &[Gap], first_hour: i64) -> Vec<String> {
     (0..trend.time_ms.len()).map(describe).collect()
 }
 
-fn result_of(node: &TestNode) -> QueryResult {
+fn result_since(node: &TestNode, from_ms: i64) -> QueryResult {
     let context = QueryContext {
         now_ms: 10_000_000_000,
         ..QueryContext::default()
     };
     node.recorder
-        .query(&level(), 0, 3 * HOUR_MS, &context, ALL)
+        .query(&level(), from_ms, 3 * HOUR_MS, &context, ALL)
         .expect("within the row limit")
 }
 
 fn history_of(node: &TestNode) -> (Rows, Vec<Gap>) {
-    let mut result = result_of(node);
+    let mut result = result_since(node, 0);
     assert_eq!(result.runs.len(), 1);
     (result.runs.remove(0).rows, result.gaps)
 }
@@ -266,7 +266,7 @@ fn rollup_that_starts_within_an_hour_does_not_reach_into_the_next() {
 /// Returns the quality of each row of the first three hours, with its unit.
 fn qualities(node: &TestNode) -> Vec<String> {
     let mut qualities = vec![];
-    for run in result_of(node).runs {
+    for run in result_since(node, 0).runs {
         let keywords = run
             .rows
             .quality_byte
@@ -320,6 +320,25 @@ fn imported_value_goes_on_before_a_rollup_that_starts_late() {
     import(&mut node, BEFORE_MERGE * DAY, two_samples);
 
     assert_eq!(hours_of(&node)[1], "24.9 in 20..30 uncertain:source");
+}
+
+#[test]
+fn hour_after_a_correction_is_uncertain_wherever_the_query_starts() {
+    let hours = SimulatedDisk::default();
+    import_expired(&hours, 3, (0..=179, 10.0));
+    import_expired(&hours, 4, (30..=50, 20.0));
+
+    for day in [BEFORE_MERGE, AFTER_MERGE] {
+        let node = node_with_rollups(&hours, day);
+        for from_ms in [0, HOUR_MS, HOUR_MS + 1] {
+            let QueryResult { runs, gaps } = result_since(&node, from_ms);
+            assert_eq!(
+                describe(&runs[0].rows, &gaps, 1),
+                ["10.0 in 10..10 uncertain:source", "10.0 in 10..10 good"],
+                "from {from_ms} on day {day}"
+            );
+        }
+    }
 }
 
 #[test]

@@ -4,7 +4,7 @@ use crate::file_store::FileStore;
 use crate::recorder::{Recorder, not_open_error};
 use labkeeper_history::files::{FileName, Tier, day_of};
 use labkeeper_history::head::Chunk;
-use labkeeper_history::query::TagPart;
+use labkeeper_history::query::{TagPart, needed_since_ms};
 use labkeeper_history::removal::Removals;
 use labkeeper_history::span::{ChunkSpan, split_into_layers};
 use labkeeper_history::trend::{FINE_ROLLUP_MS, HOUR_MS};
@@ -238,15 +238,16 @@ impl<'f> SourceScan<'f> {
             removals.apply(part, &[]);
         }
 
-        // A file's last row before the range may have been removed, and an earlier one then counts.
-        let since_ms = if removals.is_empty() {
-            from_ms
-        } else {
-            i64::MIN
-        };
-
         let mut corrupt = vec![];
         for (number, (tier, file_name, file)) in self.files.iter_mut().enumerate() {
+            let from_ms = needed_since_ms(from_ms, *tier == Tier::Hours);
+            // The last row before the range may have been removed, and an earlier one then counts.
+            let since_ms = if removals.is_empty() {
+                from_ms
+            } else {
+                i64::MIN
+            };
+
             match file.read_tag(name, since_ms, to_ms) {
                 Ok(mut part) => {
                     removals.apply(&mut part, file.file_chunks());
