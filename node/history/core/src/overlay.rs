@@ -355,7 +355,9 @@ pub(crate) fn drop_bad_readings(
 
             if !ends_imported_value {
                 run.rows.extend(&all, row..row + 1);
-                last_kept_ms = time_ms;
+                // A rollup ends the values of all samples that were merged into it.
+                let is_rollup = all.rollups.contains_key(&row);
+                last_kept_ms = if is_rollup { all.end(row) } else { time_ms };
             }
         }
 
@@ -469,4 +471,52 @@ pub(crate) fn subtract_range(gaps: Vec<Gap>, (from_ms, to_ms): (i64, i64)) -> Ve
     };
 
     gaps.into_iter().flat_map(cut).flatten().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::span::ChunkSpan;
+    use crate::trend::roll_up;
+    use labkeeper_model::{BadReason, Quality, Value};
+    use std::borrow::Cow;
+
+    #[test]
+    fn bad_reading_stays_after_a_rollup_that_has_ended_the_imported_value() {
+        let good_at = |time_ms: i64| {
+            let value = StoredValue::new(Some(&Value::F64(4.2)), Quality::Good);
+            let mut rows = Rows::default();
+            rows.push(time_ms, value);
+            rows
+        };
+        let span = ChunkSpan::default();
+        let import = TagPart {
+            chunks: vec![ChunkInfo {
+                span: &span,
+                from_ms: HOUR_MS / 2,
+                to_ms: 2 * HOUR_MS,
+                node: "",
+                cause: "",
+                is_recorded: true,
+                tag: "",
+            }],
+            pieces: vec![TagPiece {
+                unit: "K".into(),
+                kind: "f64".into(),
+                rows: Cow::Owned(good_at(HOUR_MS / 2)),
+            }],
+            ..TagPart::default()
+        };
+
+        let mut rows = roll_up(&good_at(0), &[], 0, HOUR_MS, HOUR_MS);
+        let timeout = StoredValue::new(None, Quality::Bad(BadReason::Timeout));
+        rows.push(HOUR_MS, timeout);
+        let mut runs = vec![SampleRun {
+            rows,
+            ..SampleRun::default()
+        }];
+
+        drop_bad_readings(&[import], &[], &mut runs);
+        assert_eq!(runs[0].rows.time_ms, [0, HOUR_MS]);
+    }
 }
