@@ -15,6 +15,7 @@ from labkeeper.driver._code import Code
 from labkeeper.driver._site_file import tags, update_site
 
 LEVEL = "hall/rack/level"
+FIRST_WORD_OF_MINUS_ONE = 0xBFF0
 RACK = """
 [devices.rack]
 segment = "hall"
@@ -164,6 +165,55 @@ def test_procedure_does_not_set_an_output_again_that_has_left_its_setpoint(
     site.cli("outage", "resume", "program/numbered")
     lab.wait_run(run, 60)
     assert lab.load_run(run)["level"].tolist() == [5, 6]
+
+
+def test_procedure_does_not_set_a_lost_output_whose_reading_has_become_bad(tmp_path: Path) -> None:
+    rack = RACK.replace("safe = 0 }", "safe = 0, invalid = [-1] }")
+
+    with (
+        start_site(tmp_path, nodes=1, rack=rack) as site,
+        labkeeper.connect(site.endpoints, timeout=60) as lab,
+    ):
+        start_to_first_row(lab, "numbered", sets_again=True)
+        site.write_register("rack", 0, 0)
+        until(lambda: lab.read(LEVEL).value == 0, "the level has fallen")
+        site.write_register("rack", 0, FIRST_WORD_OF_MINUS_ONE)
+        until(lambda: lab.read(LEVEL).is_bad, "the level is bad")
+
+        lab.set("hall/rack/may_continue", True, wait="verified")
+        until(lambda: is_held_back(lab) or level_setpoint(lab) != 5, "the run has decided")
+        assert level_setpoint(lab) == 5
+
+        site.write_register("rack", 0, 0)
+        until(lambda: LEVEL in site.cli("outage"), "the pause names the output")
+        assert lab.measure(LEVEL).value == 0
+
+
+def test_procedure_keeps_waiting_for_a_lost_output_whose_device_stalls(tmp_path: Path) -> None:
+    with (
+        start_site(tmp_path, nodes=1) as site,
+        labkeeper.connect(site.endpoints, timeout=60) as lab,
+    ):
+        start_to_first_row(lab, "numbered", sets_again=True)
+        site.write_register("rack", 0, 0)
+        until(lambda: lab.read(LEVEL).value == 0, "the level has fallen")
+        lab.set("hall/rack/may_continue", True, wait="verified")
+        until(lambda: is_held_back(lab), "the run waits for the level")
+
+        # The reading is stale for several seconds before the communication fault holds the run.
+        site.fault("rack", "no_answer")
+        until(lambda: "hall/rack/comm-fault" in site.cli("alarms"), "the device has a fault")
+        assert level_setpoint(lab) == 5
+
+
+def is_held_back(lab: Lab) -> bool:
+    step = str(lab.read("hall/numbered/step").value)
+    return step.startswith((f"(waiting for {LEVEL}", f"(paused, because {LEVEL}"))
+
+
+def level_setpoint(lab: Lab) -> object:
+    setpoint = lab.read(LEVEL).setpoint
+    return setpoint and setpoint.value
 
 
 def test_own_discrepancy_alarm_does_not_keep_a_run_going(tmp_path: Path) -> None:

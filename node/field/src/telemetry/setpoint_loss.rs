@@ -226,8 +226,14 @@ impl<'a> VerifiedSetpoint<'a> {
             && !self.has_own_alarm();
         let sample_of = |tag: &TagPath| Some(readings.sample(tag, self.device));
 
+        // A stale or bad reading does not show that the output has returned.
+        let has_left = || {
+            self.departure(sample_of).is_some()
+                || self.departure(|tag| last_reported(readings, tag)).is_some()
+        };
+
         is_judged_soon
-            && (self.departure(sample_of).is_some() || self.lacks_position(sample_of))
+            && (has_left() || self.lacks_position(sample_of))
             && self.machine.would_loss_pause_runs(self.path)
             && !self.is_forced()
     }
@@ -339,6 +345,15 @@ fn reported_value(sample: &Sample) -> Option<&Value> {
         return sample.value.as_ref();
     }
     current_value(sample)
+}
+
+/// Returns the last sample in which the device has reported a value, however old it is.
+fn last_reported(readings: &Readings<'_>, tag: &TagPath) -> Option<Sample> {
+    let latest = readings.latest.get(tag)?.sample;
+    if reported_value(&latest).is_some() {
+        return Some(latest);
+    }
+    readings.latest.last_good(tag)
 }
 
 pub(crate) fn has_device_error(sample: &Sample) -> bool {
