@@ -127,12 +127,7 @@ impl<'a> VerifiedSetpoint<'a> {
     /// Returns whether the readback shows the output itself. Any other one, such as a temperature,
     /// may drift while the output stays.
     pub(crate) fn is_readback_prompt(&self) -> bool {
-        let Some(readback) = &self.separate_readback else {
-            return true;
-        };
-
-        let position = self.spec.measured_position(self.path.tag());
-        position.is_some_and(|name| name.as_str() == readback.tag() || !self.has_slow_readback())
+        self.machine.has_prompt_readback(self.path)
     }
 
     fn has_slow_readback(&self) -> bool {

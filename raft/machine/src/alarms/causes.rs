@@ -110,10 +110,13 @@ impl Machine {
             .collect();
         let before = self.record_or_new(id, priority);
 
+        let mut announceable = causes.clone();
+        announceable.retain(|cause| !self.repeats_announced_loss(cause));
+
         // Other paused work may have kept the alarm active while this work was resumed.
         let present = &before.causes.present;
         let has_further_cause = !present.is_empty() && !causes.is_subset(present);
-        let is_new = self.needs_announcement(&before, &causes, priority)
+        let is_new = self.needs_announcement(&before, &announceable, priority)
             || (has_further_cause && self.recurs_only_after_user_action(id));
 
         let is_less_urgent = priority > before.priority;

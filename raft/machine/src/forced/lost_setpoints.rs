@@ -6,7 +6,7 @@
 use crate::alarms::SystemReport;
 use crate::state::TakeoverCause;
 use crate::{FeatureLevel, HoldReason, Machine};
-use labkeeper_model::site::{OnLeaseLoss, Priority, Takeover};
+use labkeeper_model::site::{OnLeaseLoss, POSITION_LAG_MAX, Priority, Takeover};
 use labkeeper_model::{CommandState, SystemAlarm, TagPath};
 
 const POSITION_PREFIX: &str = "position:";
@@ -14,6 +14,11 @@ const POSITION_PREFIX: &str = "position:";
 /// Returns the cause which says that a tag's position has left its setpoint.
 pub fn lost_position_cause(tag: &TagPath) -> String {
     format!("{POSITION_PREFIX}{tag}")
+}
+
+/// Returns the tag of a cause from [`lost_position_cause`].
+fn tag_of_position_cause(cause: &str) -> Option<TagPath> {
+    TagPath::parse(cause.strip_prefix(POSITION_PREFIX)?).ok()
 }
 
 impl Machine {
@@ -58,6 +63,31 @@ impl Machine {
         self.has_loss_cause(tag, &lost_position_cause(tag))
     }
 
+    /// Returns whether a tag's readback shows the output itself, and not a slow effect of it.
+    pub fn has_prompt_readback(&self, tag: &TagPath) -> bool {
+        let Some((_, spec)) = self.site.tag(tag) else {
+            return false;
+        };
+        let verify = spec.verify.as_ref();
+        let Some(verify) = verify.filter(|verify| verify.readback.as_str() != tag.tag()) else {
+            return true;
+        };
+
+        let position = spec.measured_position(tag.tag());
+        position.is_some_and(|name| *name == verify.readback || verify.timeout <= POSITION_LAG_MAX)
+    }
+
+    /// Returns whether a cause only names the position of a loss that has been announced. An alarm
+    /// from feature level 5 lacks that cause, although a prompt readback has shown the position.
+    pub(crate) fn repeats_announced_loss(&self, cause: &str) -> bool {
+        if self.feature_level < FeatureLevel::Six {
+            return false;
+        }
+
+        tag_of_position_cause(cause)
+            .is_some_and(|tag| self.is_setpoint_lost(&tag) && self.has_prompt_readback(&tag))
+    }
+
     fn has_loss_cause(&self, tag: &TagPath, cause: &str) -> bool {
         let id = SystemAlarm::SetpointLost.try_id(tag.device());
         let alarm = id.and_then(|id| self.alarms.records().get(&id));
@@ -76,8 +106,7 @@ impl Machine {
         }
 
         for cause in &report.causes {
-            let path = cause.strip_prefix(POSITION_PREFIX);
-            let Some(tag) = path.and_then(|path| TagPath::parse(path).ok()) else {
+            let Some(tag) = tag_of_position_cause(cause) else {
                 continue;
             };
 

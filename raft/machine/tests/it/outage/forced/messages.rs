@@ -5,9 +5,10 @@ use super::*;
 use labkeeper_machine::alarms::SystemReport;
 use labkeeper_machine::interlocks::{SwitchOff, SwitchOffCause};
 use labkeeper_machine::{AlarmOp, lost_position_cause};
-use labkeeper_model::site::OnLeaseLoss;
+use labkeeper_model::site::{OnLeaseLoss, Verify};
 
 const OFF: &str = "system/switched-off/psu";
+const LOST: &str = "system/setpoint-lost/psu";
 const LEASE_LOSS: &str = "system/lease-loss/psu";
 
 impl Lab {
@@ -88,6 +89,11 @@ impl Lab {
         let occurrence = self.machine.alarm(&id).expect("an alarm").occurrence;
         self.request(Operation::Alarm(id, AlarmOp::Acknowledge { occurrence }))
             .expect("acknowledged");
+    }
+
+    fn occurrence(&self, alarm: &str) -> u64 {
+        let id = AlarmId::parse(alarm).expect("an id");
+        self.machine.alarm(&id).expect("an alarm").occurrence
     }
 
     fn messages(&self, alarm: &str) -> Vec<String> {
@@ -229,6 +235,39 @@ fn run_pauses_for_a_lost_position_but_not_for_a_slow_readback() {
         lab.report_pump_lost(is_position);
         assert_eq!(lab.pauses_at_row(), pauses, "{level:?}, {is_position}");
     }
+}
+
+#[test]
+fn loss_from_level_5_is_not_announced_again_at_level_6() {
+    let mut lab = Lab::at_level(FeatureLevel::Five, |_| {});
+    lab.report_pump_lost(false);
+    lab.acknowledge(LOST);
+    let messages = lab.messages(LOST);
+
+    let mut dump = lab.machine.dump();
+    dump.feature_level = FeatureLevel::Six;
+    lab.machine = Machine::restore(dump);
+    lab.report_pump_lost(true);
+
+    assert_eq!(lab.messages(LOST), messages);
+    assert_eq!(lab.occurrence(LOST), 1);
+    assert!(lab.pauses_at_row());
+}
+
+#[test]
+fn lost_position_is_announced_after_its_slow_readback() {
+    let mut lab = Lab::at_level(FeatureLevel::Six, |psu| {
+        psu.tags.get_mut("pump").expect("the tag").verify = Some(Verify {
+            readback: name("voltage"),
+            tolerance: 1.0,
+            timeout: std::time::Duration::from_secs(60),
+            relative: 0.0,
+        });
+    });
+    lab.report_pump_lost(false);
+    lab.report_pump_lost(true);
+
+    assert_eq!(lab.occurrence(LOST), 2);
 }
 
 #[test]
