@@ -21,6 +21,7 @@ from labkeeper import Rejected
 from labkeeper._inference import _call_stack
 from labkeeper._procedures import _step_log
 from labkeeper._programs._run_state import DIVERGED
+from labkeeper._rpc._core import Call
 from labkeeper._rpc._wire import Message, enum_name
 from labkeeper.driver._authoring import _program_bench
 from labkeeper.driver._authoring._simulation import SimulatedSite, Simulation
@@ -163,6 +164,38 @@ def test_polling_loop_is_an_ordinary_loop() -> None:
 
     tags = {CURRENT: lambda site: site.time}
     assert len(run_program(procedure(run), tags=tags, kill_at="each step").rows) == 5
+
+
+@pytest.mark.parametrize("is_listed", [True, False])
+def test_point_makes_only_the_calls_that_it_needs(
+    monkeypatch: pytest.MonkeyPatch, is_listed: bool
+) -> None:
+    """The calls follow one another, so each adds to the time of a point (ADR 0093)."""
+    calls: list[str] = []
+    points: list[list[str]] = []
+    exchange = _program_bench._SimulatedLab._exchange
+
+    def note_call(lab: Any, call: Call) -> Any:
+        calls.append(call.method.partition("/")[2])
+        return exchange(lab, call)
+
+    def run(self: Any) -> None:
+        for point in range(5):
+            calls.clear()
+            self.set(BIAS, point)
+            self.record(current=self.measure(CURRENT))
+            points.append(calls.copy())
+
+    monkeypatch.setattr(_program_bench._SimulatedLab, "_exchange", note_call)
+    if not is_listed:
+        monkeypatch.setattr(_step_log, "LISTED_STEPS_MAX", 0)
+    assert run_program(procedure(run), tags={CURRENT: 1.0}).state == "done"
+
+    # The previous row is stored first. Only a listed step stores the end of its command at once.
+    before_command = ["GetRun", "AppendRunRows", "AppendRun"]
+    command = ["SetSetpoint", "AppendRun"] if is_listed else ["SetSetpoint"]
+    measurement = ["MeasureTags", "GetRun", "AppendRun"]
+    assert points[2:] == 3 * [before_command + command + measurement]
 
 
 def test_long_sweep_leaves_most_of_the_journal_free_and_is_resumed() -> None:
