@@ -4,7 +4,7 @@
 
 use crate::program_credentials::{CredentialIssuer, report_token_file};
 use labkeeper_config::NodeConfig;
-use labkeeper_drivers::python::{InstalledDrivers, PythonAccess, TokensInUse};
+use labkeeper_drivers::python::{InstalledDrivers, Launcher, PythonAccess, TokensInUse};
 use labkeeper_field::segment::context::OwnerContext;
 use labkeeper_host::task::spawn_blocking;
 use labkeeper_machine::{DRIVER_DIGESTS_MAX, FeatureLevel, LogCommand, NodeInfo};
@@ -19,16 +19,18 @@ use tokio::time::{Instant, sleep};
 /// command.
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns the node's settings for Python drivers. `lease_remaining` is a placeholder that is
-/// replaced for each ownership.
+/// Returns the node's settings for Python drivers. `lease_remaining` and `interlock_devices` are
+/// placeholders that are replaced for each ownership.
 pub(crate) fn access(config: &NodeConfig, cluster: Cluster) -> PythonAccess {
     let issuer = CredentialIssuer::new(config, cluster.clone());
     let reader = issuer.clone();
+    let installed = InstalledDrivers::at(config.drivers.dir.clone());
 
     PythonAccess {
         host_login: Arc::new(move |address| labkeeper_api::driver_hosts::login(&cluster, address)),
-        installed: InstalledDrivers::at(config.drivers.dir.clone()),
-        launcher: config.drivers.launcher.clone(),
+        launcher: Launcher::new(installed.clone(), config.drivers.launcher.clone()),
+        installed,
+        interlock_devices: Arc::default(),
         credentials: Arc::new(move |device| Box::pin(issuer.clone().issue(device.clone()))),
         read_token_file: Arc::new(move || Box::pin(reader.clone().read_token_file())),
         tokens_in_use: TokensInUse::default(),

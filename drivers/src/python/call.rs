@@ -14,6 +14,7 @@ use std::time::Duration;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
 use tokio::time::{Instant, timeout_at};
 
 /// How long after its deadline a method may still return. By then, a library timeout that is set to
@@ -69,15 +70,10 @@ impl PendingCall<'_> {
                         message: UNGUARDED.to_owned(),
                     })
                 }
-                Some(FromDriverKind::Send(send)) => self.send(send).await.map(|()| vec![]),
-                Some(FromDriverKind::Receive(wait_ms)) => tokio::select! {
-                    biased;
-                    () = interrupter.notified() => {
-                        self.port.interrupt();
-                        Err(DriverError::timeout("the wait for the instrument blocked a safe value"))
-                    }
-                    received = self.receive(Duration::from_millis(wait_ms)) => received,
-                },
+                Some(FromDriverKind::Send(send)) => self.exchange(send).await,
+                Some(FromDriverKind::Receive(wait_ms)) => {
+                    self.receive_until(interrupter.notified(), wait_ms).await
+                }
                 Some(response) => return Ok(response),
             };
 
@@ -88,6 +84,34 @@ impl PendingCall<'_> {
                 ),
                 0,
             );
+        }
+    }
+
+    /// Sends, and returns the first bytes of the response if the process has asked for them.
+    async fn exchange(&mut self, send: pb::from_driver::Send) -> Result<Vec<u8>, DriverError> {
+        let wait_ms = send.receive_ms;
+        // An interruption during the send must end the wait that follows it.
+        let interrupted = self.interrupter.notified();
+        self.send(send).await?;
+
+        if wait_ms == 0 {
+            return Ok(vec![]);
+        }
+        self.receive_until(interrupted, wait_ms).await
+    }
+
+    async fn receive_until(
+        &mut self,
+        interrupted: Notified<'_>,
+        wait_ms: u64,
+    ) -> Result<Vec<u8>, DriverError> {
+        tokio::select! {
+            biased;
+            () = interrupted => {
+                self.port.interrupt();
+                Err(DriverError::timeout("the wait for the instrument blocked a safe value"))
+            }
+            received = self.receive(Duration::from_millis(wait_ms)) => received,
         }
     }
 

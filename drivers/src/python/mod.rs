@@ -2,7 +2,7 @@
 //! can share a link.
 //!
 //! ```text
-//!   bus ─► driver/ ───► call.rs ─► port.rs ═══ the process, run by process.rs: in the node, or in `labkeeper-drivers`
+//!   bus ─► driver/ ───► call.rs ─► port.rs ═══ the process, which launcher/ requests from process/: in the node, or in `labkeeper-drivers`
 //!                          │          ╚═══════ or a driver host on another computer (host.rs), which runs the process there
 //!                          ╚═ link.rs ════════ the instrument, if the node owns the connection to it
 //! ```
@@ -15,7 +15,10 @@ mod call;
 pub(crate) mod descriptor;
 mod driver;
 mod failed_getters;
+mod fd_passing;
 mod host;
+mod installed;
+mod launcher;
 mod permission;
 mod port;
 mod process;
@@ -27,7 +30,8 @@ pub use driver::PythonBus;
 pub use host::{
     HostDeployment, HostLogin, HostPackage, HostProgress, PAIRING_CODE_PREFIX, PAIRING_PREFIX,
 };
-pub use process::{InstalledDrivers, run_driver_process};
+pub use installed::InstalledDrivers;
+pub use launcher::{Launcher, serve_node};
 pub use tokens_in_use::TokensInUse;
 
 use crate::DriverError;
@@ -35,7 +39,6 @@ use futures::future::BoxFuture;
 use labkeeper_model::Name;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -65,9 +68,9 @@ pub type HostLoginSource = Arc<dyn Fn(&str) -> Result<HostLogin, String> + Send 
 pub struct PythonAccess {
     /// The driver code that is installed on this host.
     pub installed: InstalledDrivers,
-    /// The socket of the service that starts processes for the node. If `None`, the node starts
-    /// them itself.
-    pub launcher: Option<PathBuf>,
+    pub launcher: Launcher,
+    /// The devices with an input or an output of an interlock. Their processes start first.
+    pub interlock_devices: Arc<BTreeSet<Name>>,
     /// Called each time a program starts, and when a driver starts to watch tags.
     pub credentials: CredentialSource,
     /// Reads the node's `token_file`. Returns an empty text if the node has none.
@@ -87,7 +90,8 @@ impl Default for PythonAccess {
     fn default() -> Self {
         Self {
             installed: InstalledDrivers::at(None),
-            launcher: None,
+            launcher: Launcher::new(InstalledDrivers::at(None), None),
+            interlock_devices: Arc::default(),
             credentials: Arc::new(|_| Box::pin(async { Ok(ProgramCredentials::default()) })),
             read_token_file: Arc::new(|| Box::pin(async { Ok(String::new()) })),
             tokens_in_use: TokensInUse::default(),

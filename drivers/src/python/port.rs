@@ -28,6 +28,9 @@ use tokio_rustls::rustls::ClientConnection;
 /// timer of the process lags behind the lease by at most this much. For comparison, 0.3 s of the
 /// lease remain after an election.
 const LEASE_EVERY: Duration = Duration::from_millis(100);
+/// The interval between lease messages to a local process that gets neither a deadline nor credit.
+/// Each message wakes the process. One with a serial port ends after 10 s without any.
+const IDLE_LEASE_EVERY: Duration = Duration::from_secs(1);
 /// The most credit that one lease message returns. It limits a process, so that it cannot occupy
 /// the node. The manual promises 100,000 samples a second. The rest makes up for late lease
 /// messages, and restores the credit after a pause.
@@ -79,6 +82,11 @@ impl PortShared {
     /// stream.
     fn close(&self) {
         let _ = rustix::net::shutdown(&self.socket, rustix::net::Shutdown::Both);
+    }
+
+    /// Returns whether a lease message would tell the process more than that its node is alive.
+    fn has_lease_news(&self) -> bool {
+        (self.kill_deadline)() != 0 || self.credit_to_return.load(Ordering::Relaxed) != 0
     }
 
     fn send_lease(&self, flags: pb::to_driver::Lease) {
@@ -166,14 +174,29 @@ pub(super) struct Port {
 }
 
 impl Port {
+    /// Opens the port of a process on this host.
+    pub(super) fn to_process(
+        socket: OwnedFd,
+        kill_deadline: impl Fn() -> u64 + Send + Sync + 'static,
+    ) -> io::Result<Self> {
+        Self::open(socket, None, kill_deadline, IDLE_LEASE_EVERY)
+    }
+
+    /// Opens the port of a driver host. It has another clock, so it gets no deadline. It notices a
+    /// lost node by the absence of lease messages, so it gets all of them.
+    pub(super) fn to_host(socket: OwnedFd, tls: Option<ClientConnection>) -> io::Result<Self> {
+        Self::open(socket, tls, || 0, Duration::ZERO)
+    }
+
     #[expect(
         deprecated,
         reason = "the replacement is unsafe and needs a guarantee that `OwnedFd` already gives"
     )]
-    pub(super) fn open(
+    fn open(
         socket: OwnedFd,
         tls: Option<ClientConnection>,
         kill_deadline: impl Fn() -> u64 + Send + Sync + 'static,
+        idle_lease_every: Duration,
     ) -> io::Result<Self> {
         let socket = AsyncFd::with_interest(socket, Interest::READABLE)?;
         let shared = Arc::new(PortShared {
@@ -186,12 +209,17 @@ impl Port {
 
         let weak_shared = Arc::downgrade(&shared);
         spawn(async move {
+            let mut sent_at = Instant::now();
             loop {
                 sleep(LEASE_EVERY).await;
                 let Some(shared) = weak_shared.upgrade() else {
                     return;
                 };
-                shared.send_lease(pb::to_driver::Lease::default());
+
+                if shared.has_lease_news() || sent_at.elapsed() >= idle_lease_every {
+                    shared.send_lease(pb::to_driver::Lease::default());
+                    sent_at = Instant::now();
+                }
             }
         });
 

@@ -17,9 +17,10 @@ use super::call::{GRACE, PendingCall};
 use super::failed_getters::FailedGetters;
 use super::permission::{Permissions, UNGUARDED};
 use super::port::{Port, PortLost};
+use super::process::StartPriority;
 use super::pushes::{BATCH_SAMPLES, EXTRA_CREDIT};
 use super::wire::{self, FromDriverKind, PROTOCOL, ToDriverKind, pb};
-use super::{ProgramCredentials, host, run_driver_process};
+use super::{ProgramCredentials, host};
 use crate::bus::{BusOptions, Restriction};
 use crate::clock::{Clock as _, SystemClock};
 use crate::driver::{
@@ -28,7 +29,6 @@ use crate::driver::{
 };
 use crate::link::{Link, USER_TIMEOUT_FACTOR};
 use crate::send_permit::SendPermit;
-use labkeeper_host::task::spawn;
 use labkeeper_model::site::{DeviceSpec, PythonLink, PythonOptions, Source, TagSpec};
 use labkeeper_model::{BadReason, LogIndex, Name};
 use std::collections::BTreeMap;
@@ -37,11 +37,13 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
-use tokio::io::AsyncWriteExt as _;
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::TcpStream;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
+/// How long a process may wait for its turn to start. Two cores start 200 drivers with PyMeasure in
+/// this time. The bus then reports the delay, and asks again.
+const LAUNCH_MAX: Duration = Duration::from_secs(120);
 /// The timeout for starting the process and importing the driver. It is ten times what PyMeasure
 /// with pandas needs from a cold disk.
 const START_MAX: Duration = Duration::from_secs(30);
@@ -317,29 +319,18 @@ impl PythonDriver {
 
     async fn launch(&self) -> io::Result<OwnedFd> {
         let access = &self.options.protocols.python;
-        let digest = &self.python.digest;
-        let Some(launcher) = &access.launcher else {
-            let (node_end, driver_end) = std::os::unix::net::UnixStream::pair()?;
-            spawn(run_driver_process(
-                access.installed.clone(),
-                digest.clone(),
-                driver_end.into(),
-            ));
-            return Ok(node_end.into());
+        let priority = if access.interlock_devices.contains(&self.permissions.name) {
+            StartPriority::Interlock
+        } else {
+            StartPriority::Ordinary
         };
 
-        let launcher_error = |error| {
+        let launch = access.launcher.launch(&self.python.digest, priority);
+        timeout(LAUNCH_MAX, launch).await.map_err(|_| {
             io::Error::other(format!(
-                "{}: {error}; is labkeeper-drivers.socket running?",
-                launcher.display()
+                "it has waited {LAUNCH_MAX:?} for its turn; check the load and the disk of this host"
             ))
-        };
-
-        let mut socket = UnixStream::connect(launcher)
-            .await
-            .map_err(launcher_error)?;
-        socket.write_all(digest.as_bytes()).await?;
-        Ok(socket.into_std()?.into())
+        })?
     }
 
     async fn start_process(&self) -> Result<Port, DriverError> {
@@ -359,7 +350,7 @@ impl PythonDriver {
         };
 
         socket
-            .and_then(|socket| Port::open(socket, None, kill_deadline))
+            .and_then(|socket| Port::to_process(socket, kill_deadline))
             .map_err(|error| cannot_start_error(&error))
     }
 
@@ -371,7 +362,7 @@ impl PythonDriver {
         let (stream, tls) = host::connect(&self.link, &login).await?;
         let port = stream
             .into_std()
-            .and_then(|socket| Port::open(socket.into(), tls, || 0))
+            .and_then(|socket| Port::to_host(socket.into(), tls))
             .map_err(|error| cannot_start_error(&error))?;
 
         if let Some(has_changed) = login.has_changed {
@@ -441,6 +432,7 @@ impl PythonDriver {
             authority,
             has_guard: true,
             repeats_setters: true,
+            receives_after_send: true,
             extra_credit: EXTRA_CREDIT,
             address: self.device.address.clone(),
             link_options,
@@ -685,7 +677,7 @@ impl Driver for PythonDriver {
             .collect()
     }
 
-    /// Allows for starting the process, fetching its description, `open()`, and one request with
+    /// Allows for one wait for a turn, starting the process, fetching its description, `open()`, and one request with
     /// its repetition or the longest action. A read may also resynchronize twice, which takes four
     /// timeouts and another start each time.
     fn extra_timeout(&self) -> Duration {
@@ -696,7 +688,8 @@ impl Driver for PythonDriver {
             .max()
             .unwrap_or_default();
         let open = self.python.open_timeout.unwrap_or_default();
-        3 * (START_MAX + 2 * OPEN_MAX + open + 5 * GRACE) + 8 * self.device.timeout + longest_action
+        let start = START_MAX + 2 * OPEN_MAX + open + 5 * GRACE;
+        LAUNCH_MAX + 3 * start + 8 * self.device.timeout + longest_action
     }
 
     async fn connect(&mut self) -> Result<(), DriverError> {

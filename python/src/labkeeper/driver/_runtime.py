@@ -60,7 +60,7 @@ ALIVE_EVERY_S = 0.5
 # and have 2 s in total.
 LAST_PUSHES_S = 0.2
 # A process with a serial port and without a kill timer ends after this time without a message from
-# its node, so that another node of this computer can take the port. A node sends ten messages a
+# its node, so that another node of this computer can take the port. A node sends a message each
 # second, and a shorter time would restart drivers on a busy host.
 NODE_SILENCE_MAX_S = 10
 # The requests that a safe value may interrupt. It needs the others, such as `open`, to finish.
@@ -101,19 +101,45 @@ class NodeLink(Link):
     allowed to.
     """
 
-    def __init__(self, runtime: Runtime, timeout_ms: int) -> None:
+    def __init__(self, runtime: Runtime, timeout_ms: int, *, joins_queries: bool) -> None:
+        """`joins_queries` says whether the node can send and receive for one message."""
         super().__init__()
         self._runtime = runtime
         self._timeout_ms = timeout_ms
+        self._joins_queries = joins_queries
+        self._unsent_query: bytes | None = None
+
+    def _query(self, line: str, timeout_ms: int | None) -> str:
+        """Passes the query to the node with the first receive, which saves a round trip."""
+        # An adapter needs a further command before the receive. Without a terminator, there is no
+        # receive.
+        if not self._joins_queries or self._gpib or not self.receive_end:
+            return super()._query(line, timeout_ms)
+
+        query = self._encoded(line)
+        self._prepare_send(query)
+        self._is_input_stale = False
+        self._is_first_send = False
+
+        self._unsent_query = query
+        try:
+            return self._line(timeout_ms)
+        finally:
+            self._unsent_query = None
 
     def _send(self, data: bytes, *, afresh: bool) -> None:
         self._exchange(send={"data": data, "afresh": afresh})
 
     def _receive(self) -> bytes:
-        return self._exchange(receive=self._timeout_ms)
+        return self._receive_within(self._timeout_ms)
 
     def _receive_within(self, timeout_ms: int) -> bytes:
-        return self._exchange(receive=timeout_ms)
+        query = self._unsent_query
+        if query is None:
+            return self._exchange(receive=timeout_ms)
+
+        self._unsent_query = None
+        return self._exchange(send={"data": query, "afresh": True, "receive_ms": timeout_ms})
 
     def _exchange(self, **fields: Any) -> bytes:
         require_method_thread()
@@ -491,7 +517,9 @@ class Runtime:
     def _provide_link(self, hello: Any) -> None:
         address = Address(hello.link, hello.address, parse_options(hello.link, hello.link_options))
         if hello.link == "tcp":
-            self._driver.link = NodeLink(self, hello.timeout_ms)
+            self._driver.link = NodeLink(
+                self, hello.timeout_ms, joins_queries=hello.receives_after_send
+            )
             self._driver.link._use_gpib(address.options.get("gpib"), hello.timeout_ms)
         elif transport := TRANSPORTS.get(hello.link):
             # Only a bench has no guard. No node gives it turns on the link.
@@ -634,6 +662,10 @@ def take_port() -> Port:
     return Port(open(input_fd, "rb"), open(output_fd, "wb", closefd=False))
 
 
-if __name__ == "__main__":
+def main() -> NoReturn:
     faulthandler.enable(all_threads=False)
     Runtime(take_port(), Path(sys.argv[1])).run()
+
+
+if __name__ == "__main__":
+    main()

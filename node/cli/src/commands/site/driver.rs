@@ -1,17 +1,15 @@
 //! `labkeeper driver`: forwards its arguments to the tools of the Python package. Only the parts
-//! that must work without that package are implemented here: supervising a driver process for a
+//! that must work without that package are implemented here: supervising driver processes for a
 //! node, and starting the driver twins of a simulated site.
 
 use crate::client::ClientArgs;
 use crate::error::CliError;
 use crate::output::note;
-use labkeeper_drivers::python::{InstalledDrivers, run_driver_process};
+use labkeeper_drivers::python::{InstalledDrivers, serve_node};
 use labkeeper_model::ErrorCode;
-use labkeeper_model::site::{PythonLink, PythonOptions, SiteSpec};
+use labkeeper_model::site::{PythonLink, SiteSpec};
 use std::ffi::OsString;
-use std::io::Read as _;
 use std::os::fd::AsFd as _;
-use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 
@@ -117,29 +115,23 @@ pub(crate) fn exec_python(module: &str, arguments: Vec<OsString>) -> CliError {
     )
 }
 
-/// Supervises a driver process on behalf of `labkeeper-drivers@.service`. Standard input is a
-/// node's connection, on which the node first sends the digest of the driver code.
+/// Supervises driver processes on behalf of `labkeeper-drivers@.service`. Standard input is a
+/// node's connection.
 async fn supervise_for_node() -> Result<(), CliError> {
     labkeeper_host::init_logging();
-    let read_digest = || -> std::io::Result<_> {
-        let mut port = UnixStream::from(std::io::stdin().as_fd().try_clone_to_owned()?);
-        let mut digest = [0; PythonOptions::DIGEST_LEN];
-        port.set_nonblocking(false)?;
-        port.read_exact(&mut digest)?;
-        Ok((port, String::from_utf8_lossy(&digest).into_owned()))
-    };
-
-    let remedy = "this command is run by labkeeper-drivers.socket";
-    let (port, digest) = read_digest().map_err(|error| {
+    let not_connected = |error: std::io::Error| {
         CliError::usage(
             ErrorCode::BadRequest,
             format!("no node has connected: {error}"),
-            remedy,
+            "this command is run by labkeeper-drivers.socket",
         )
-    })?;
+    };
 
-    run_driver_process(InstalledDrivers::at(None), digest, port.into()).await;
-    Ok(())
+    let connection = std::io::stdin().as_fd().try_clone_to_owned();
+    let connection = connection.map_err(not_connected)?;
+    serve_node(InstalledDrivers::at(None), connection)
+        .await
+        .map_err(not_connected)
 }
 
 /// Starts a twin (simulator) at the address of each Python device whose TCP link the node manages.

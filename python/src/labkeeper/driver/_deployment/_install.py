@@ -156,11 +156,13 @@ def _link_packages(staging: Path, into: Path, wheels: Path | None, *, again: boo
     # the scratch directory.
     staging.with_name(shared.name).symlink_to(shared)
     (staging / "packages").symlink_to(".." / _site_packages(shared).relative_to(into))
-    # `addsitedir` also processes the packages' own .pth files. Python reads this file before
-    # labkeeper-runtime.pth.
+    # `addsitedir` also processes the packages' own .pth files, which can run their code. A fork
+    # server leaves that to its processes. Python reads this file before labkeeper-runtime.pth.
     line = (
-        "import os, site, sys; site.addsitedir(os.path.realpath(os.path.join(sys.prefix, "
-        '"packages")))\n'
+        "import os, site, sys; "
+        'is_fork_server = "labkeeper.driver._fork_server" in sys.orig_argv; '
+        "add = sys.path.append if is_fork_server else site.addsitedir; "
+        'add(os.path.realpath(os.path.join(sys.prefix, "packages")))\n'
     )
     (_site_packages(staging) / "labkeeper-packages.pth").write_text(line)
 

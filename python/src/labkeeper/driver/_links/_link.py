@@ -108,8 +108,11 @@ class Link:
             '21.0'
         """
         self._discard_input()
+        return self._query(line, None if timeout is None else max(1, round(timeout * 1000)))
+
+    def _query(self, line: str, timeout_ms: int | None) -> str:
         self.tell(line)
-        return self._line(None if timeout is None else max(1, round(timeout * 1000)))
+        return self._line(timeout_ms)
 
     def ask_block(self, line: str, *, terminated: bool = True) -> bytes:
         """Like `ask`, for a response that is an IEEE 488.2 definite-length block. Returns its data,
