@@ -70,6 +70,15 @@ age-bench: ui python-package ## compare the costs of a site with one year of rec
 	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
 	@$(STEP) "an old site" env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),$(MEASURED))) PYTHONPATH=tests $(IN_PYTHON) ../benches/measure/age.py $(if $(WRITE),--write $(abspath $(WRITE)))
 
+devices-bench: ui python-package ## compare the takeover, memory and processor time of 100 Python devices with 0.5.0: make devices-bench [WRITE=benches/results.md] [LABKEEPER_BIN=PATH]
+	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
+	@$(STEP) "Python devices" env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),$(MEASURED))) PYTHONPATH=tests $(IN_PYTHON) ../benches/measure/python_devices.py $(if $(WRITE),--write $(abspath $(WRITE)))
+
+point-bench: ui python-package ## compare one point of a procedure with 0.5.0 and QCoDeS: make point-bench [WRITE=benches/results.md] [LABKEEPER_BIN=PATH]
+	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
+	@$(STEP) "QCoDeS" scripts/setup-python.sh target/qcodes python/tests/requirements-qcodes.txt
+	@$(STEP) "a procedure's point" env -C python LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),$(MEASURED))) PYTHONPATH="$(CURDIR)/python/src:tests" ../target/qcodes/bin/python ../benches/measure/procedure_point.py $(if $(WRITE),--write $(abspath $(WRITE)))
+
 runs-bench: ui python-package ## record and load 100,000 rows beside QCoDeS, and list 10,000 runs: make runs-bench [LABKEEPER_BIN=PATH]
 	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
 	@$(STEP) "QCoDeS" scripts/setup-python.sh target/qcodes python/tests/requirements-qcodes.txt
@@ -108,4 +117,4 @@ budgets: ui browser-setup ## check the web UI's resource and latency budgets wit
 	@$(STEP) "web UI budgets" env LABKEEPER_BIN=$(MEASURED) LABKEEPER_MINUTES=$(MINUTES) $(if $(WRITE),LABKEEPER_WRITE=$(abspath $(WRITE))) $(LONG_TEST) --test browser -- --ignored --nocapture
 
 .PHONY: bench-build bench cost-bench false-takeovers measure-bench age-bench runs-bench blocks-bench
-.PHONY: computed-bench python-bench interop-bench timing budgets
+.PHONY: computed-bench devices-bench point-bench python-bench interop-bench timing budgets
