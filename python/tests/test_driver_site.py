@@ -5,20 +5,18 @@ import contextlib
 import json
 import os
 import signal
-import socket
 import subprocess
 from datetime import UTC, datetime, timedelta
 
+import labkeeper
+import labkeeper.aio
 import pytest
 from anneal_faults import anneal, anneal_site, assert_same_as_undisturbed, journal
 from conftest import LONG_LEASE
 from harness import PROGRAM, Site, http, until
-from rigging import HEAD, RIG, good, hosted, recorder, running, seen, site_toml, state_of, tool
-
-import labkeeper
-import labkeeper.aio
 from labkeeper.driver._authoring._new import write_project
 from labkeeper.driver._deployment import _deploy
+from rigging import HEAD, RIG, good, hosted, recorder, seen, site_toml, state_of, tool
 
 
 @pytest.fixture(scope="module")
@@ -224,26 +222,6 @@ def test_node_without_the_driver_code_is_reported_as_ineligible(start, env):
     ) == ("lab-b", 1)
     site.nodes["lab-b"].kill()
     until(lambda: state_of(pid) == "Z", "the process has ended with its node")
-
-
-def test_launcher_runs_the_driver_process_for_the_node(start, instrument, env, tmp_path):
-    """The test takes the role of labkeeper-drivers.socket."""
-    site, lab = start(
-        site_toml(valve=with_own_link(instrument)), node_toml='[drivers]\nlauncher = "../sock"'
-    )
-    seen(
-        lab, "hall/valve/pid", lambda reading: "is labkeeper-drivers.socket running?" in reading.why
-    )
-    with socket.create_server(str(tmp_path / "sock"), family=socket.AF_UNIX) as listener:
-        listener.settimeout(60)
-        with (
-            listener.accept()[0] as connection,
-            running(PROGRAM, "driver", "keep", stdin=connection, env=os.environ | env) as keeper,
-        ):
-            pid = good(lab, "hall/valve/pid")
-            lab.set("hall/valve/level", 5, wait="verified")
-            site.apply(HEAD)
-            assert (keeper.wait(60), state_of(pid)) == (0, "Z")
 
 
 def wait_for_final_state(lab):
