@@ -4,7 +4,9 @@
 
 use crate::program_credentials::{CredentialIssuer, report_token_file};
 use labkeeper_config::NodeConfig;
-use labkeeper_drivers::python::{InstalledDrivers, Launcher, PythonAccess, TokensInUse};
+use labkeeper_drivers::python::{
+    InstalledDrivers, Launcher, PythonAccess, StartPriority, TokensInUse,
+};
 use labkeeper_field::segment::context::OwnerContext;
 use labkeeper_host::task::spawn_blocking;
 use labkeeper_machine::{DRIVER_DIGESTS_MAX, FeatureLevel, LogCommand, NodeInfo};
@@ -19,8 +21,8 @@ use tokio::time::{Instant, sleep};
 /// command.
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns the node's settings for Python drivers. `lease_remaining` and `interlock_devices` are
-/// placeholders that are replaced for each ownership.
+/// Returns the node's settings for Python drivers. `lease_remaining` and `start_priority` are
+/// placeholders that are replaced for each bus.
 pub(crate) fn access(config: &NodeConfig, cluster: Cluster) -> PythonAccess {
     let issuer = CredentialIssuer::new(config, cluster.clone());
     let reader = issuer.clone();
@@ -30,7 +32,7 @@ pub(crate) fn access(config: &NodeConfig, cluster: Cluster) -> PythonAccess {
         host_login: Arc::new(move |address| labkeeper_api::driver_hosts::login(&cluster, address)),
         launcher: Launcher::new(installed.clone(), config.drivers.launcher.clone()),
         installed,
-        interlock_devices: Arc::default(),
+        start_priority: StartPriority::Ordinary,
         credentials: Arc::new(move |device| Box::pin(issuer.clone().issue(device.clone()))),
         read_token_file: Arc::new(move || Box::pin(reader.clone().read_token_file())),
         tokens_in_use: TokensInUse::default(),

@@ -319,7 +319,7 @@ def test_one_unit_forks_all_devices_and_keeps_them_apart(unit_cgroup, start, ins
     in_group = ["sh", "-c", 'echo $$ >"$0/cgroup.procs" && exec "$@"', unit_cgroup]
     with launcher_socket(tmp_path, installed) as start_unit:
         site, lab = start(two_probes(installed, ["pid", "daemon"]), LAUNCHER)
-        unit = start_unit(*in_group, LABKEEPER_DRIVER_MEMORY_MAX="512M")
+        unit = start_unit(*in_group, LABKEEPER_DRIVER_MEMORY_MAX="max")
         first, second = pids(lab)
 
         assert parent_of(first) == parent_of(second)
@@ -333,12 +333,22 @@ def test_one_unit_forks_all_devices_and_keeps_them_apart(unit_cgroup, start, ins
         until(lambda: not (unit_cgroup / f"driver-{first}").exists(), "its group is removed")
         assert state_of(daemons[1]) != "Z"
 
+        # A frozen unit is replaced for new processes, and keeps those that it has.
+        os.kill(unit.pid, signal.SIGSTOP)
+        [frozen] = pids(lab, "a")
+        os.kill(frozen, signal.SIGKILL)
+        (unit_cgroup / "second").mkdir()
+        in_group[-1] = unit_cgroup / "second"
+        start_unit(*in_group, LABKEEPER_DRIVER_MEMORY_MAX="max")
+        good(lab, "hall/a/pid", lambda pid: pid != frozen)
+        assert lab.measure("hall/b/pid").value == second
+
         # systemd ends all processes of a unit whose main process has died.
         (unit_cgroup / "cgroup.kill").write_text("1")
         unit.wait(60)
-        (unit_cgroup / "next").mkdir()
-        in_group[-1] = unit_cgroup / "next"
-        unit = start_unit(*in_group, LABKEEPER_DRIVER_MEMORY_MAX="512M")
+        (unit_cgroup / "third").mkdir()
+        in_group[-1] = unit_cgroup / "third"
+        unit = start_unit(*in_group, LABKEEPER_DRIVER_MEMORY_MAX="max")
         good(lab, "hall/b/pid", lambda pid: pid != second)
 
         site.nodes["lab-a"].kill()

@@ -32,6 +32,7 @@ pub use host::{
 };
 pub use installed::InstalledDrivers;
 pub use launcher::{Launcher, serve_node};
+pub use process::StartPriority;
 pub use tokens_in_use::TokensInUse;
 
 use crate::DriverError;
@@ -69,8 +70,9 @@ pub struct PythonAccess {
     /// The driver code that is installed on this host.
     pub installed: InstalledDrivers,
     pub launcher: Launcher,
-    /// The devices with an input or an output of an interlock. Their processes start first.
-    pub interlock_devices: Arc<BTreeSet<Name>>,
+    /// It applies to the whole bus, because a device that waits for its start blocks the others on
+    /// its link.
+    pub start_priority: StartPriority,
     /// Called each time a program starts, and when a driver starts to watch tags.
     pub credentials: CredentialSource,
     /// Reads the node's `token_file`. Returns an empty text if the node has none.
@@ -91,7 +93,7 @@ impl Default for PythonAccess {
         Self {
             installed: InstalledDrivers::at(None),
             launcher: Launcher::new(InstalledDrivers::at(None), None),
-            interlock_devices: Arc::default(),
+            start_priority: StartPriority::Ordinary,
             credentials: Arc::new(|_| Box::pin(async { Ok(ProgramCredentials::default()) })),
             read_token_file: Arc::new(|| Box::pin(async { Ok(String::new()) })),
             tokens_in_use: TokensInUse::default(),

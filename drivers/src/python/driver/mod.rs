@@ -17,7 +17,6 @@ use super::call::{GRACE, PendingCall};
 use super::failed_getters::FailedGetters;
 use super::permission::{Permissions, UNGUARDED};
 use super::port::{Port, PortLost};
-use super::process::StartPriority;
 use super::pushes::{BATCH_SAMPLES, EXTRA_CREDIT};
 use super::wire::{self, FromDriverKind, PROTOCOL, ToDriverKind, pb};
 use super::{ProgramCredentials, host};
@@ -319,13 +318,9 @@ impl PythonDriver {
 
     async fn launch(&self) -> io::Result<OwnedFd> {
         let access = &self.options.protocols.python;
-        let priority = if access.interlock_devices.contains(&self.permissions.name) {
-            StartPriority::Interlock
-        } else {
-            StartPriority::Ordinary
-        };
-
-        let launch = access.launcher.launch(&self.python.digest, priority);
+        let launch = access
+            .launcher
+            .launch(&self.python.digest, access.start_priority);
         timeout(LAUNCH_MAX, launch).await.map_err(|_| {
             io::Error::other(format!(
                 "it has waited {LAUNCH_MAX:?} for its turn; check the load and the disk of this host"

@@ -9,8 +9,9 @@
 //! | [`SHARE`] | for all processes of the node | responds with [`SHARED`], or closes the connection |
 //!
 //! On a shared connection, a request is a digest and one byte for the priority, with the two
-//! descriptors of a [`StartRequest`]. Only a shared connection can fork processes and order their
-//! starts, because systemd runs one unit for each connection.
+//! descriptors of a [`StartRequest`]. The service confirms it at once with one byte on the second.
+//! Only a shared connection can fork processes and order their starts, because systemd runs one unit
+//! for each connection.
 
 mod client;
 mod service;
@@ -34,8 +35,6 @@ use tokio::net::unix::pipe;
 const SHARE: &[u8; PythonOptions::DIGEST_LEN] = b"LABKEEPER-DRIVERS/1 shared unit\n";
 /// The refusal of an older service is a frame, which starts with a zero.
 const SHARED: u8 = b'Y';
-/// The byte of a request that stands for [`StartPriority::Interlock`].
-const INTERLOCK: u8 = 1;
 
 /// Starts the driver processes of one node. Cheap to clone.
 #[derive(Clone)]

@@ -1,6 +1,6 @@
 //! The service `labkeeper-drivers`: serves one connection of a node.
 
-use super::{INTERLOCK, SHARE, SHARED};
+use super::{SHARE, SHARED};
 use crate::python::InstalledDrivers;
 use crate::python::fd_passing::receive_descriptors;
 use crate::python::process::{Cgroups, Processes, StartPriority, StartRequest};
@@ -64,13 +64,14 @@ async fn serve_requests(connection: &UnixStream, processes: Arc<Processes>) {
             continue;
         };
 
+        // Ignore the error: the node has withdrawn the request, and has closed its port too.
+        let _ = rustix::io::write(&started, &[0]);
+
         let [digest @ .., priority] = message;
+        let priority = StartPriority::ALL.get(usize::from(priority));
         let request = StartRequest {
             digest: String::from_utf8_lossy(&digest).into_owned(),
-            priority: match priority {
-                INTERLOCK => StartPriority::Interlock,
-                _ => StartPriority::Ordinary,
-            },
+            priority: priority.copied().unwrap_or(StartPriority::Ordinary),
             port,
             started: Some(started),
         };

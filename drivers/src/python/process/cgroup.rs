@@ -18,6 +18,8 @@ use tokio::time::sleep;
 /// The variable with which the unit declares that it delegates its control group. Its value is the
 /// memory limit of each driver, in the format of the kernel's `memory.max`.
 const MEMORY_MAX_VARIABLE: &str = "LABKEEPER_DRIVER_MEMORY_MAX";
+/// The value of `memory.max` for no limit.
+const UNLIMITED: &str = "max";
 /// The mount points of cgroup v2: the usual one, and that of a host that also has v1.
 const MOUNTS: [&str; 2] = ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"];
 /// A killed process leaves its group within milliseconds. The device's restart waits for at most
@@ -44,8 +46,8 @@ impl Cgroups {
         taken.unwrap_or_else(|error| {
             tracing::warn!(
                 %error,
-                remedy = "boot with cgroup v2, or set MemoryMax= for labkeeper-drivers@.service",
-                "the unit's control group cannot be used, so drivers get no memory limit from it"
+                remedy = "boot with the memory controller of cgroup v2, or set MemoryMax= in this unit",
+                "the unit's control group cannot be used, so {MEMORY_MAX_VARIABLE} has no effect"
             );
             None
         })
@@ -54,8 +56,14 @@ impl Cgroups {
     fn take_over(unit: PathBuf, memory_max: String) -> io::Result<Option<Self>> {
         let has_memory_controller = unit.join("memory.max").exists();
 
+        // With cgroup v1, only a unit for each device can have a limit for each.
+        if !has_memory_controller && memory_max != UNLIMITED {
+            return Err(io::Error::other("cgroup v2 has no memory controller"));
+        }
+
         // A site that sets `MemoryMax=` means the limit of one device.
-        if has_memory_controller && fs::read_to_string(unit.join("memory.max"))?.trim() != "max" {
+        if has_memory_controller && fs::read_to_string(unit.join("memory.max"))?.trim() != UNLIMITED
+        {
             return Ok(None);
         }
 
@@ -66,11 +74,6 @@ impl Cgroups {
 
         if has_memory_controller {
             fs::write(unit.join("cgroup.subtree_control"), "+memory")?;
-        } else {
-            tracing::warn!(
-                remedy = "boot with the memory controller of cgroup v2",
-                "{MEMORY_MAX_VARIABLE} has no effect on this host"
-            );
         }
 
         let memory_max = has_memory_controller.then_some(memory_max);

@@ -25,6 +25,7 @@ use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::net::UnixStream as BlockingStream;
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::{ExitStatus, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::io::unix::AsyncFd;
@@ -35,7 +36,10 @@ use tokio::time::timeout;
 
 /// How long a server may take to import the runtime and to fork. That takes 0.2 s on an idle host.
 /// After this time, the driver starts in a new interpreter.
-const FORK_MAX: Duration = Duration::from_secs(10);
+const FIRST_FORK_MAX: Duration = Duration::from_secs(10);
+/// The same for a server that has forked before. It needs milliseconds, and a safe value may wait
+/// for this start.
+const NEXT_FORK_MAX: Duration = Duration::from_secs(2);
 /// How long to wait for the status of a process that has exited. The device's restart waits too. A
 /// working server responds within milliseconds.
 const STATUS_MAX: Duration = Duration::from_secs(1);
@@ -44,8 +48,12 @@ const STATUS_MAX: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(super) struct ForkServers(Mutex<BTreeMap<Installation, Weak<Server>>>);
 
-/// The standard input of a server, which is started on first use. It exits when that is closed.
-type Server = OnceCell<UnixStream>;
+#[derive(Default)]
+struct Server {
+    /// Its standard input. It is started on first use, and exits when this is closed.
+    requests: OnceCell<UnixStream>,
+    has_forked: AtomicBool,
+}
 
 /// A forked process. Its id is not reused while this exists and its server runs.
 pub(super) struct Forked {
@@ -71,8 +79,14 @@ impl ForkServers {
         };
 
         let server = self.server_of(&installation);
+        let time_max = if server.has_forked.load(Ordering::Relaxed) {
+            NEXT_FORK_MAX
+        } else {
+            FIRST_FORK_MAX
+        };
+
         let request = request_process(Arc::clone(&server), installed, &installation.digest);
-        let forked = timeout(FORK_MAX, request).await.map_err(io::Error::from);
+        let forked = timeout(time_max, request).await.map_err(io::Error::from);
 
         let forked = forked.flatten();
         if forked.is_err() {
@@ -106,6 +120,7 @@ async fn request_process(
     digest: &str,
 ) -> io::Result<Forked> {
     let requests = server
+        .requests
         .get_or_try_init(|| start_server(installed.clone(), digest.to_owned()))
         .await?;
 
@@ -117,6 +132,7 @@ async fn request_process(
         .ok_or_else(|| io::Error::other("the server has sent no process id"))?;
     let exit = watch(pidfd_open(id, PidfdFlags::empty())?, Interest::READABLE)?;
 
+    server.has_forked.store(true, Ordering::Relaxed);
     Ok(Forked {
         id,
         socket,

@@ -16,7 +16,7 @@ mod output;
 mod start_queue;
 
 pub(super) use cgroup::Cgroups;
-pub(super) use start_queue::StartPriority;
+pub use start_queue::StartPriority;
 
 use super::InstalledDrivers;
 use super::wire::{self, FromDriverKind, pb};

@@ -1,8 +1,8 @@
 //! Lets only a few driver processes start at a time. A hundred that import their libraries together
 //! would take the processor from the node's leases, and all would be ready last.
 //!
-//! Each priority has its own turns, so the device of an interlock never waits for an ordinary one.
-//! No ordinary start begins while the device of an interlock waits.
+//! Each priority has its own turns, so no start waits for one of a lower priority. No start begins
+//! while one of a higher priority waits.
 
 use labkeeper_host::task::spawn;
 use std::num::NonZero;
@@ -15,18 +15,27 @@ use tokio::time::timeout;
 /// computes without end, or whose disk hangs, delays the others by no more than this.
 const TURN_MAX: Duration = Duration::from_secs(5);
 
-/// The order in which waiting processes start.
+/// The order in which waiting processes start. The launcher's protocol has these numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::python) enum StartPriority {
+pub enum StartPriority {
     /// The device has an input or an output of an interlock.
-    Interlock,
-    Ordinary,
+    Interlock = 0,
+    /// The device has a safe value, a stop or a heartbeat.
+    SafeValue = 1,
+    Ordinary = 2,
 }
 
+const PRIORITIES: usize = StartPriority::ALL.len();
+
+impl StartPriority {
+    /// Indexed by their numbers.
+    pub(in crate::python) const ALL: [Self; 3] = [Self::Interlock, Self::SafeValue, Self::Ordinary];
+}
+
+/// Both fields are indexed by the priority's number.
 pub(super) struct StartQueue {
-    interlock_turns: Arc<Semaphore>,
-    ordinary_turns: Arc<Semaphore>,
-    waiting_interlocks: watch::Sender<usize>,
+    turns: [Arc<Semaphore>; PRIORITIES],
+    waiting: watch::Sender<[usize; PRIORITIES]>,
 }
 
 /// The right to start one process. It ends when this is dropped, or after [`TURN_MAX`].
@@ -35,18 +44,23 @@ pub(super) struct Turn {
 }
 
 /// Counts one waiting start, even if its caller gives up.
-struct Waiting<'q>(&'q watch::Sender<usize>);
+struct Waiting<'q> {
+    queue: &'q StartQueue,
+    rank: usize,
+}
 
 impl<'q> Waiting<'q> {
-    fn counted_in(count: &'q watch::Sender<usize>) -> Self {
-        count.send_modify(|count| *count += 1);
-        Self(count)
+    fn new(queue: &'q StartQueue, rank: usize) -> Self {
+        queue.waiting.send_modify(|counts| counts[rank] += 1);
+        Self { queue, rank }
     }
 }
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        self.0.send_modify(|count| *count -= 1);
+        self.queue
+            .waiting
+            .send_modify(|counts| counts[self.rank] -= 1);
     }
 }
 
@@ -58,27 +72,21 @@ impl StartQueue {
 
     fn new(turns: usize) -> Self {
         Self {
-            interlock_turns: Arc::new(Semaphore::new(turns)),
-            ordinary_turns: Arc::new(Semaphore::new(turns)),
-            waiting_interlocks: watch::Sender::new(0),
+            turns: std::array::from_fn(|_| Arc::new(Semaphore::new(turns))),
+            waiting: watch::Sender::new([0; PRIORITIES]),
         }
     }
 
     /// Starts of one priority get their turns in the order of their requests. Cancel safe.
     pub(super) async fn wait_for_turn(&self, priority: StartPriority) -> Turn {
-        // The semaphores and the channel are never closed, so no wait fails.
-        let permit = match priority {
-            StartPriority::Interlock => {
-                let _waiting = Waiting::counted_in(&self.waiting_interlocks);
-                Arc::clone(&self.interlock_turns).acquire_owned().await
-            }
-            StartPriority::Ordinary => {
-                let permit = Arc::clone(&self.ordinary_turns).acquire_owned().await;
-                let mut waiting = self.waiting_interlocks.subscribe();
-                let _ = waiting.wait_for(|count| *count == 0).await;
-                permit
-            }
-        };
+        let rank = priority as usize;
+        let _waiting = Waiting::new(self, rank);
+
+        // The semaphores and the channel are never closed, so neither wait fails.
+        let permit = Arc::clone(&self.turns[rank]).acquire_owned().await;
+        let is_first =
+            |counts: &[usize; PRIORITIES]| counts[..rank].iter().all(|count| *count == 0);
+        let _ = self.waiting.subscribe().wait_for(is_first).await;
 
         let (_is_running, ended) = oneshot::channel();
         spawn(async move {
@@ -98,7 +106,7 @@ impl Turn {
 
 #[cfg(test)]
 mod tests {
-    use super::StartPriority::{Interlock, Ordinary};
+    use super::StartPriority::{Interlock, Ordinary, SafeValue};
     use super::*;
     use futures::future::join_all;
     use tokio::time::{Instant, sleep};
@@ -128,6 +136,19 @@ mod tests {
         let [other, protective] = [(Ordinary, 1), (Interlock, 2)];
         let starts = [other, other, protective, protective, protective];
         assert_eq!(begin_times(1, &starts).await, [0, 4, 0, 2, 4]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn devices_with_safe_values_come_second() {
+        let starts = [
+            (Interlock, 1),
+            (Interlock, 1),
+            (Ordinary, 1),
+            (SafeValue, 1),
+            (SafeValue, 1),
+        ];
+        let times = begin_times(1, &starts).await;
+        assert_eq!(times, [0, 1, 2, 1, 2]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -25,6 +25,7 @@ mod restarts;
 mod retained_inputs;
 mod running;
 pub(crate) mod setpoint_history;
+mod start_order;
 pub mod subtree;
 mod takeover_span;
 mod write_rules;
@@ -44,7 +45,6 @@ use labkeeper_drivers::bus::{
     AddressRule, BusFactory, BusHandle, BusOptions, BusSpec, LeaseCheck, WriteRules, buses,
 };
 use labkeeper_drivers::computed::Calculator;
-use labkeeper_expression::interlock_inputs;
 use labkeeper_host::task::spawn;
 use labkeeper_machine::LogCommand;
 use labkeeper_machine::state::TakeoverCause;
@@ -52,7 +52,8 @@ use labkeeper_model::site::{DeviceSpec, SiteSpec};
 use labkeeper_model::{Epoch, Name, Sample, SessionId, TagPath};
 use labkeeper_ownership::effect;
 use labkeeper_recorder::Recording;
-use std::collections::{BTreeMap, BTreeSet};
+use start_order::StartOrder;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -122,7 +123,7 @@ pub(crate) fn open_buses(
     };
 
     let site = context.cluster.read(|machine| Arc::clone(machine.site()));
-    let interlock_devices = Arc::new(interlock_devices(&site));
+    let start_order = StartOrder::of(&site);
 
     let open = |spec: BusSpec| {
         let OwnerContext {
@@ -136,7 +137,7 @@ pub(crate) fn open_buses(
         let mut python = context.python.clone();
         let lease_handle = context.lease_handle.clone();
         python.lease_remaining = Arc::new(move || lease_handle.remaining_of(session));
-        python.interlock_devices = Arc::clone(&interlock_devices);
+        python.start_priority = start_order.priority_of_bus(&spec.devices);
         let rules = Arc::clone(&rules);
 
         let protocols = labkeeper_drivers::ProtocolSettings {
@@ -177,21 +178,6 @@ pub(crate) fn open_buses(
     };
 
     buses(devices.into_iter()).into_iter().map(open).collect()
-}
-
-/// Returns the devices with an input or an output of an interlock. The interlocks of other segments
-/// count too, because they trip if an input stays away.
-fn interlock_devices(site: &SiteSpec) -> BTreeSet<Name> {
-    let mut tags = vec![];
-    for interlock in site.interlocks.values() {
-        let inputs = interlock_inputs(site, interlock);
-        tags.extend(inputs.into_iter().map(|input| input.path));
-        tags.extend(interlock.tags.iter().cloned());
-    }
-
-    tags.iter()
-        .filter_map(|tag| Name::new(tag.device()).ok())
-        .collect()
 }
 
 /// Returns the rule of an address that only some nodes may open. Other addresses need none: the site

@@ -13,6 +13,7 @@ use super::change_log::ChangeLog;
 use super::filter::Filter;
 use super::monitor::MonitorInput;
 use super::relay_rounds::RelayRounds;
+use super::setpoint_loss::reported_value;
 use super::subscription::Subscription;
 use labkeeper_host::clock;
 use labkeeper_model::{
@@ -92,6 +93,8 @@ struct Row {
     measured: Option<MeasuredSample>,
     /// The latest good sample, if the latest sample is not good.
     good: Option<Box<MeasuredSample>>,
+    /// The latest sample with a value that the device has reported, if the latest sample has none.
+    reported: Option<Box<Sample>>,
     /// The latest stale sample since the latest good one.
     stale: Option<Box<MeasuredSample>>,
     /// Whether an interlock, an alarm or a computed tag of another segment reads this tag.
@@ -146,6 +149,7 @@ impl Tags {
         if measured.sample.quality == Quality::Uncertain(UncertainReason::Stale) {
             row.stale = Some(Box::new(measured.clone()));
         }
+        row.keep_reported_before(&measured.sample);
         let is_unreliable = measured.is_unreliable;
         let previous = row.measured.replace(measured);
         if is_unreliable {
@@ -167,6 +171,19 @@ impl Tags {
 }
 
 impl Row {
+    fn latest_if_reported(&self) -> Option<&Sample> {
+        let latest = &self.measured.as_ref()?.sample;
+        reported_value(latest).map(|_| latest)
+    }
+
+    fn keep_reported_before(&mut self, next: &Sample) {
+        if reported_value(next).is_some() {
+            self.reported = None;
+        } else if let Some(latest) = self.latest_if_reported() {
+            self.reported = Some(Box::new(latest.clone()));
+        }
+    }
+
     fn invalidate_last_good(&mut self) {
         self.good = None;
         if let Some(readers) = &self.readers {
@@ -277,6 +294,7 @@ impl LatestSamples {
             path: path.clone(),
             measured: None,
             good: None,
+            reported: None,
             stale: None,
             is_remote_input: false,
             is_urgent: false,
@@ -508,6 +526,16 @@ impl LatestSamples {
             .map(|measured| measured.sample.clone())
     }
 
+    /// Returns the last sample in which the device has reported a value, however old it is. Unlike
+    /// the last good sample, it may be out of range or marked as faulty, and is never discarded.
+    pub(super) fn last_reported(&self, path: &TagPath) -> Option<Sample> {
+        let tags = self.tags.read();
+        let row = tags.rows.get(*tags.ids.get(path)? as usize)?;
+        row.latest_if_reported()
+            .or(row.reported.as_deref())
+            .cloned()
+    }
+
     /// Returns the latest stale sample of a tag, unless a good one has followed it.
     pub(super) fn last_stale(&self, id: u32) -> Option<MeasuredSample> {
         self.tags
@@ -576,6 +604,28 @@ mod tests {
 
     fn path(text: &str) -> TagPath {
         TagPath::parse(text).expect("a path")
+    }
+
+    #[test]
+    fn field_that_was_lost_in_a_quench_is_remembered_while_the_supply_is_silent() {
+        let latest = LatestSamples::default();
+        let tag = path("s/d/field");
+        let id = latest.id(&tag);
+        latest.set_remote_inputs(&BTreeSet::from([tag.clone()]));
+        let [quenched, silent] =
+            [BadReason::DeviceError, BadReason::Timeout].map(|reason| Sample {
+                quality: Quality::Bad(reason),
+                ..sample(0.0)
+            });
+
+        for next in [sample(5.0), quenched.clone(), silent.clone(), silent] {
+            latest.publish(id, NodeId(1), next, None);
+        }
+        latest.mark_unreliable(id);
+        assert_eq!(latest.last_reported(&tag), Some(quenched));
+
+        latest.publish(id, NodeId(1), sample(5.0), None);
+        assert_eq!(latest.last_reported(&tag), Some(sample(5.0)));
     }
 
     #[test]

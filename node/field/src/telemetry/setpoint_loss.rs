@@ -224,7 +224,9 @@ impl<'a> VerifiedSetpoint<'a> {
         // A stale or bad reading does not show that the output has returned.
         let has_left = || {
             self.departure(sample_of).is_some()
-                || self.departure(|tag| last_reported(readings, tag)).is_some()
+                || self
+                    .departure(|tag| readings.latest.last_reported(tag))
+                    .is_some()
         };
 
         is_judged_soon
@@ -335,20 +337,11 @@ impl<'a> VerifiedSetpoint<'a> {
 
 /// Returns the value of a sample that can show a lost setpoint. A magnet's supply may mark its field
 /// as faulty in a quench, which must not hide that the field is gone.
-fn reported_value(sample: &Sample) -> Option<&Value> {
+pub(super) fn reported_value(sample: &Sample) -> Option<&Value> {
     if has_device_error(sample) {
         return sample.value.as_ref();
     }
     current_value(sample)
-}
-
-/// Returns the last sample in which the device has reported a value, however old it is.
-fn last_reported(readings: &Readings<'_>, tag: &TagPath) -> Option<Sample> {
-    let latest = readings.latest.get(tag)?.sample;
-    if reported_value(&latest).is_some() {
-        return Some(latest);
-    }
-    readings.latest.last_good(tag)
 }
 
 pub(crate) fn has_device_error(sample: &Sample) -> bool {
