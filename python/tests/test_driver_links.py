@@ -496,8 +496,18 @@ def test_long_setter_shows_progress_and_ends_at_a_stop_an_error_a_trip_and_a_res
     assert steps == sorted(steps, reverse=True) and len(steps) > 2
 
 
-@pytest.mark.parametrize(("kind", "quenches"), [("tcp", 0), ("serial", 0), ("tcp", 1)])
-def test_long_setter_cleans_up_after_a_trip_within_a_step(stack, tmp_path, env, kind, quenches):
+@pytest.mark.parametrize(
+    ("cls", "kind", "quenches"),
+    [
+        ("Magnet", "tcp", 0),
+        ("Magnet", "serial", 0),
+        ("Magnet", "tcp", 1),
+        ("DeclaringMagnet", "tcp", 0),
+    ],
+)
+def test_long_setter_cleans_up_after_a_trip_within_a_step(
+    stack, tmp_path, env, cls, kind, quenches
+):
     is_armed, is_in_step, has_tripped = threading.Event(), threading.Event(), threading.Event()
 
     class SlowLine(Line):
@@ -510,7 +520,7 @@ def test_long_setter_cleans_up_after_a_trip_within_a_step(stack, tmp_path, env, 
     link = link_to(stack, line := SlowLine(), kind)
     stack.callback(has_tripped.set)
     text = add_device(
-        add_device(HEAD, CODE, "door", "Door", "own"), CODE, "m", "Magnet", link
+        add_device(HEAD, CODE, "door", "Door", "own"), CODE, "m", cls, link
     ) + interlock("hall/m/field")
     site, lab = start(stack, tmp_path, env, text)
     good(lab, "hall/m/volts")
@@ -524,6 +534,61 @@ def test_long_setter_cleans_up_after_a_trip_within_a_step(stack, tmp_path, env, 
     has_tripped.set()
     until(lambda: "HALT 1" in line.writes, "the stop arrives")
     assert line.writes[:3] == ["TARGET 5", "CLEANUP 1", "HALT 1"]
+
+
+@pytest.mark.parametrize("kind", ["tcp", "serial"])
+@pytest.mark.filterwarnings("ignore::labkeeper.SetpointWarning")
+def test_declared_cleanup_follows_a_trip_within_the_first_step(stack, tmp_path, env, kind):
+    is_in_step = threading.Event()
+    has_tripped = threading.Event()
+
+    class SlowLine(Line):
+        def answer(self, sent):
+            if sent.startswith(b"QUENCH?"):
+                is_in_step.set()
+                has_tripped.wait()
+            return super().answer(sent)
+
+    link = link_to(stack, line := SlowLine(), kind)
+    stack.callback(has_tripped.set)
+    text = add_device(HEAD, CODE, "door", "Door", "own")
+    text = add_device(text, CODE, "m", "DeclaringMagnet", link) + interlock("hall/m/field")
+    site, lab = start(stack, tmp_path, env, text)
+    good(lab, "hall/m/volts")
+    wait_for_interlock(site)
+
+    lab.set("hall/m/field", 5, wait="committed")
+    until(is_in_step.is_set, "the first step waits for the instrument")
+    lab.set("hall/door/opened", 1)
+    until(lambda: "tripped" in site.cli("interlocks"), "the interlock has tripped")
+    has_tripped.set()
+
+    until(lambda: "CLEANUP 1" in line.writes, "the cleanup arrives")
+    lab.measure("hall/m/volts")
+    assert [write for write in line.writes if write != "HALT 1"] == ["TARGET 5", "CLEANUP 1"]
+
+
+def test_declared_cleanup_arrives_once_after_a_step_has_lost_the_link(stack, tmp_path, env):
+    is_armed = threading.Event()
+
+    class BreakingLine(Line):
+        def answer(self, sent):
+            if sent.startswith(b"QUENCH?") and is_armed.is_set():
+                server.cut()
+            return super().answer(sent)
+
+    server = stack.enter_context(serving(BreakingLine))
+    text = add_device(HEAD, CODE, "m", "DeclaringMagnet", f"tcp://{server.address}")
+    _, lab = start(stack, tmp_path, env, text)
+    good(lab, "hall/m/volts")
+
+    command = lab.set("hall/m/field", 5, wait="written")
+    is_armed.set()
+    with pytest.raises(labkeeper.VerifyFailed):
+        command.wait(60, until="verified")
+
+    lab.measure("hall/m/volts")
+    assert server.twin.writes == ["TARGET 5", "CLEANUP 1"]
 
 
 def test_long_setter_cleans_up_when_an_edit_gives_its_segment_a_new_epoch(stack, tmp_path, env):

@@ -85,6 +85,30 @@ class Magnet(Supply):
         self.link.tell(f"{self.unit}HALT 1")
 
 
+class DeclaringMagnet(Supply):
+    """The `field` of `Magnet`, with a declared cleanup."""
+
+    @tag(stop="halt")
+    def field(self) -> float:
+        return self.ask("FIELD")
+
+    @field.write(timeout="5min", cleanup="hold")
+    def write_field(self, value: float) -> None:
+        self.link.tell(f"{self.unit}TARGET {value:g}")
+        while not self.ask("QUENCH"):
+            if self.ask("FIELD") == value:
+                return
+            sleep(0.05)
+        raise RuntimeError("the magnet has quenched")
+
+    def hold(self) -> None:
+        self.link.tell(f"{self.unit}CLEANUP 1")
+
+    @action
+    def halt(self) -> None:
+        self.link.tell(f"{self.unit}HALT 1")
+
+
 class WatchingMagnet(Magnet):
     @on("yard/door/opened")
     def look(self, reading):

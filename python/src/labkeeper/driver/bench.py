@@ -19,7 +19,16 @@ from ._authoring._program_bench import ProgramReport, ReplayMismatch, run_progra
 from ._authoring._simulation import Simulation, Write
 from ._code import Code, is_program
 from ._declarations._array import from_parts
-from ._declarations._class import Action, Pushed, Tag, Value, long_setters, members, setters
+from ._declarations._class import (
+    Action,
+    Pushed,
+    Tag,
+    Value,
+    declared_cleanups,
+    long_setters,
+    members,
+    setters,
+)
 from ._deployment._script import Script, open_code
 from ._execution._port import PROTOCOL, ConfigError, failure, to_exception
 from ._execution._process import Process
@@ -179,13 +188,15 @@ class Bench:
                 raise TimeoutError("nothing was pushed")
             return self._pushed[tag]
 
-    def write(self, tag: str, value: Value) -> None:
+    def write(self, tag: str, value: Value, *, wait: bool = True) -> None:
         """Calls a setter, and runs a long setter to its end. Limits are not checked, because the
         node enforces them.
 
         Args:
             tag: The name of the tag in the class.
             value: The value for the setter.
+            wait: With False, a long setter runs only its first step. A test can then call its stop
+                action, and check its cleanup.
 
         Examples:
             >>> bench.write("target", 180)
@@ -193,13 +204,24 @@ class Bench:
             180.0
         """
         self._require(tag, "setter for", list(setters(self.cls)))
-        self._call(self.timeout, write={"tag": tag, "value": to_value(value)})
-        if tag in long_setters(self.cls):
-            while self._call(self.timeout, resume_setter=True).done.boolean:
-                time.sleep(RESUME_S)
-            self._call(self.timeout, read=f"{tag}_done")
-            if self._unfinished_setter:
-                raise OSError(self._unfinished_setter)
+        try:
+            self._call(self.timeout, write={"tag": tag, "value": to_value(value)})
+            if wait and tag in long_setters(self.cls):
+                self._finish_setter(tag)
+        except OSError:
+            # The cleanup waits for a new connection, which a node would open by itself.
+            if tag in declared_cleanups(self.cls):
+                with contextlib.suppress(OSError, DeviceError):
+                    self.open()
+            raise
+
+    def _finish_setter(self, tag: str) -> None:
+        while self._call(self.timeout, resume_setter=True).done.boolean:
+            time.sleep(RESUME_S)
+
+        self._call(self.timeout, read=f"{tag}_done")
+        if self._unfinished_setter:
+            raise OSError(self._unfinished_setter)
 
     def run(
         self, tag: str, value: Value = True, *, arguments: Mapping[str, object] | None = None

@@ -11,11 +11,13 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
+from typing import Any
 
 from ..._formats._output import echo, printable
 from ..._formats._time import seconds
 from .._declarations._array import describe
-from .._declarations._class import Action, members, setters
+from .._declarations._class import Action, declared_cleanups, members, setters
+from .._execution._long_setters import CLEANUP_FAILED
 from .._links._link import DeviceError
 from .._site_file import tags
 from ..bench import Bench, Crashed
@@ -104,26 +106,32 @@ def _check_x(bench: Bench, name: str, x: str) -> str:
     return f"{x} has the same {len(rows)} points"
 
 
+def _test_values(bench: Bench, name: str) -> list[Any]:
+    """Returns the tag's current value, after another one if a twin can be set to that."""
+    keys = tags(bench.cls)[name]
+    kind = members(bench.cls)[name].kind
+    current = bench.read(name)
+    if current is None:
+        raise CheckFailed("it has no value that could be written back")
+    if not bench.twin or kind is str:
+        return [current]
+
+    codes = [] if kind is bool else list(keys.get("labels", ()))
+    candidates = (
+        codes
+        or list(keys.get("limits", {}).values())
+        or [not current if kind is bool else current + 1]
+    )
+    others = [other for other in map(kind, candidates) if other != current]
+    return [*others[:1], current]
+
+
 def _check_setter(bench: Bench, name: str) -> str:
     """Checks a setter. A twin is set to another value and back. A real instrument is only set to
     its current value.
     """
-    keys = tags(bench.cls)[name]
-    kind = members(bench.cls)[name].kind
-    values = [current := bench.read(name)]
-    if current is None:
-        raise CheckFailed("it has no value that could be written back")
-
-    if bench.twin and kind is not str:
-        codes = [] if kind is bool else list(keys.get("labels", ()))
-        others = (
-            codes
-            or list(keys.get("limits", {}).values())
-            or [not current if kind is bool else current + 1]
-        )
-        values[:0] = [other for other in map(kind, others) if other != current][:1]
-
-    verify = keys.get("verify", {})
+    values = _test_values(bench, name)
+    verify = tags(bench.cls)[name].get("verify", {})
     for value in values:
         tolerance = max(
             verify.get("tolerance", 0),
@@ -141,6 +149,19 @@ def _check_setter(bench: Bench, name: str) -> str:
                 )
             time.sleep(0.1)
     return "reads back " + " and ".join(map(repr, values))
+
+
+def _check_cleanup(bench: Bench, name: str) -> str:
+    """Stops a long setter after its first step."""
+    bench.write(name, _test_values(bench, name)[0], wait=False)
+    if bench.read(f"{name}_done"):
+        return "not called, because the setter has returned in its first step"
+
+    bench.run(members(bench.cls)[name].keys["stop"])
+    _, has_failed, error = bench.read(f"{name}_progress").partition(CLEANUP_FAILED)
+    if has_failed:
+        raise CheckFailed(error)
+    return "done after a stop"
 
 
 def _check_action(bench: Bench, name: str) -> str:
@@ -195,6 +216,12 @@ def _list_checks(
             partial(_check_setter, bench, name)
             if bench.twin or may_write
             else "pass --write to write its value back",
+        )
+
+    for name in declared_cleanups(bench.cls):
+        yield (
+            f"clean up {name}",
+            partial(_check_cleanup, bench, name) if bench.twin else "it needs a twin",
         )
 
     for name, member in members(bench.cls).items():

@@ -202,10 +202,15 @@ class Tag(Member, Generic[T]):
     def write(self, setter: Method) -> Method: ...
     @overload
     def write(
-        self, *, timeout: str, repeatable: bool = False
+        self, *, timeout: str, repeatable: bool = False, cleanup: str | None = None
     ) -> Callable[[Callable[[Any, Any], object]], Callable[[Any, Any], None]]: ...
     def write(
-        self, setter: Any = None, *, timeout: str | None = None, repeatable: bool = False
+        self,
+        setter: Any = None,
+        *,
+        timeout: str | None = None,
+        repeatable: bool = False,
+        cleanup: str | None = None,
     ) -> Any:
         """Decorates a method as this tag's setter.
 
@@ -216,6 +221,10 @@ class Tag(Member, Generic[T]):
                 action.
             repeatable: Declares that this long setter can safely start again, wherever it was
                 interrupted. The node then calls it again after a takeover or a restart.
+            cleanup: Names a method that makes the instrument safe. It is called once if this long
+                setter is stopped, replaced or refused, or fails, and not if the setter returns. An
+                interlock does not block its sends. After an error of the link, it is called on the
+                new connection.
 
         Examples:
             >>> class Oven(Driver):
@@ -226,9 +235,27 @@ class Tag(Member, Generic[T]):
             ...     @target.write
             ...     def write_target(self, value: float) -> None:
             ...         self.link.tell(f"SL {value:.1f}")
+
+            >>> class Magnet(Driver):
+            ...     @tag(unit="T", limits=(-9, 9), tolerance=0.001, stop="pause")
+            ...     def field(self) -> float:
+            ...         return float(self.link.ask("FIELD?"))
+            ...
+            ...     @field.write(timeout="45min", cleanup="hold_field")
+            ...     def write_field(self, value: float):
+            ...         self.link.tell(f"RAMP {value}")
+            ...         while self.link.ask("STATE?") != "HOLDING":
+            ...             yield
+            ...
+            ...     def hold_field(self) -> None:
+            ...         self.link.tell("PAUSE")
+            ...
+            ...     @action
+            ...     def pause(self) -> None:
+            ...         self.hold_field()
         """
         if setter is None:
-            return partial(self.write, timeout=timeout, repeatable=repeatable)
+            return partial(self.write, timeout=timeout, repeatable=repeatable, cleanup=cleanup)
         if self.element is not None:
             raise TypeError(f"{setter.__qualname__}: an array tag is read-only")
         if setter.__name__ == self._getter.__name__:
@@ -240,9 +267,11 @@ class Tag(Member, Generic[T]):
         if timeout is not None:
             setter = _long_setter(self, _reject_async(setter), timeout)
             vars(setter)["repeatable"] = repeatable
-        elif repeatable:
+            vars(setter)["cleanup"] = cleanup
+        elif repeatable or cleanup is not None:
+            keyword = "repeatable" if repeatable else "cleanup"
             raise TypeError(
-                f"{setter.__qualname__}: repeatable is for a long setter, so add a time limit, "
+                f"{setter.__qualname__}: {keyword} is for a long setter, so add a time limit, "
                 'such as timeout="10min"'
             )
         elif inspect.isgeneratorfunction(setter):
@@ -313,6 +342,21 @@ def _add_setter_tags(cls: type[Driver], name: str) -> None:
                 f"{cls.__name__}.{added} is needed for the long setter of {name}; give yours "
                 "another name"
             )
+
+
+def _check_cleanup(cls: type[Driver], tag: str, name: object) -> None:
+    """An action or a setter would need the permission of the node, which a cleanup must not."""
+    method = inspect.getattr_static(cls, name, None) if isinstance(name, str) else None
+    if (
+        not inspect.isfunction(method)
+        or inspect.isgeneratorfunction(method)
+        or len(inspect.signature(method).parameters) != 1
+    ):
+        raise TypeError(
+            f"{cls.__name__}.{tag} has cleanup={name!r}; give the name of a plain method without "
+            "parameters, which is not an action and does not yield"
+        )
+    _reject_async(method)
 
 
 class Action(Member):
@@ -736,6 +780,8 @@ def complete(cls: type[Driver]) -> None:
         _add_subscription_tags(cls)
     for name in long_setters(cls):
         _add_setter_tags(cls, name)
+    for name, cleanup in declared_cleanups(cls).items():
+        _check_cleanup(cls, name, cleanup)
 
 
 def _name_members(cls: type[Driver]) -> None:
@@ -838,6 +884,19 @@ def is_repeatable(cls: type[Driver], tag: str) -> bool:
     """Returns whether a tag's long setter may be called again after an interruption."""
     setter = inspect.getattr_static(cls, setters(cls)[tag])
     return bool(vars(setter).get("repeatable"))
+
+
+def declared_cleanups(cls: type[Driver]) -> dict[str, str]:
+    """Returns the name of the cleanup for each long setter that has one. A setter that declares
+    none inherits that of a base class, whose setter it may call.
+    """
+    cleanups = {}
+    for _, value in _attributes(cls):
+        declared = vars(value) if inspect.isfunction(value) else {}
+        if "writes" in declared and declared.get("cleanup") is not None:
+            cleanups[declared["writes"].name] = declared["cleanup"]
+
+    return {tag: cleanups[tag] for tag in long_setters(cls) if tag in cleanups}
 
 
 def handlers(cls: type[Driver]) -> list[tuple[str, str]]:

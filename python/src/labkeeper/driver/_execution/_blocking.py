@@ -22,7 +22,6 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass
 from threading import current_thread, local
 
-from ..._inference._call_stack import is_in_setter_cleanup
 from .._links._link import Link, MethodThread
 
 _sleep = time.sleep
@@ -66,9 +65,16 @@ def redirect_sleep(sleeper: Sleeper) -> None:
 
 
 class _SetterThread(MethodThread):
-    def __init__(self, setter: Callable[[], object], link: Link, timeout: float) -> None:
+    def __init__(
+        self,
+        setter: Callable[[], object],
+        is_cleaning_up: Callable[[], bool],
+        link: Link,
+        timeout: float,
+    ) -> None:
         super().__init__(daemon=True)
         self._setter = setter
+        self._is_cleaning_up = is_cleaning_up
         self._link = link
         self._timeout = timeout
         self.step_ends: queue.SimpleQueue[Pause | BaseException | None] = queue.SimpleQueue()
@@ -125,18 +131,18 @@ class _SetterThread(MethodThread):
 
     def _raise_if_stopped(self) -> None:
         """A setter that has paused within its cleanup finishes that first."""
-        if self._is_stop_pending and not is_in_setter_cleanup(self.run.__code__):
+        if self._is_stop_pending and not self._is_cleaning_up():
             self._is_stop_pending = False
             raise _Stopped
 
 
 def steps_of(
-    setter: Callable[[], object], link: Link, timeout: float
+    setter: Callable[[], object], is_cleaning_up: Callable[[], bool], link: Link, timeout: float
 ) -> Generator[Pause, None, None]:
-    """Runs the setter from one pause to the next. Closing the generator ends it there. The caller
-    must defer interruptions.
+    """Runs the setter from one pause to the next. Closing the generator ends it there, or as soon
+    as `is_cleaning_up` is false in its thread. The caller must defer interruptions.
     """
-    thread = _SetterThread(setter, link, timeout)
+    thread = _SetterThread(setter, is_cleaning_up, link, timeout)
     thread.start()
     try:
         while isinstance(end := thread.step_ends.get(), Pause):

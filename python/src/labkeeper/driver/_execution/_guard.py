@@ -15,10 +15,8 @@ import threading
 import time
 from collections.abc import Callable, Generator, Iterator
 from dataclasses import dataclass
-from types import CodeType
 from typing import Any
 
-from ..._inference._call_stack import is_in_setter_cleanup
 from ..._rpc._wire import to_value
 from .._declarations._class import Action, Driver, Member, Tag, members, setters
 from .._links._link import Link, WriteRefused, is_method_thread
@@ -40,8 +38,8 @@ class _Call:
     write: dict[str, Any] | None = None
     """The subject of the question to the node. None for the method that the node has requested."""
     checks_sends: bool = False
-    stepped_by: CodeType | None = None
-    """The function that runs the steps, if this is a step of a long setter."""
+    is_cleaning_up: Callable[[], bool] | None = None
+    """For a step of a long setter, tells whether a send belongs to a cleanup within the step."""
 
 
 class _ThreadState(threading.local):
@@ -122,16 +120,25 @@ class Guard:
             yield
 
     @contextlib.contextmanager
-    def setter_step(self, member: Member, value: Any, stepped_by: CodeType) -> Iterator[None]:
+    def setter_step(
+        self, member: Member, value: Any, is_cleaning_up: Callable[[], bool]
+    ) -> Iterator[None]:
         """Runs a step of a long setter. The node checks its value before the step, and before each
         send outside its cleanup.
         """
         write = {"tag": member.name, "value": _written_value(member, [value])}
         self._obtain(write)
-        with self._setting(
-            "call", _Call(member.name, write, checks_sends=True, stepped_by=stepped_by)
-        ):
+        call = _Call(member.name, write, checks_sends=True, is_cleaning_up=is_cleaning_up)
+        with self._setting("call", call):
             yield
+
+    def may_clean_up(self) -> bool:
+        """Returns whether the node would allow a cleanup's sends during the current request."""
+        try:
+            self._obtain(None)
+        except WriteRefused:
+            return False
+        return True
 
     @contextlib.contextmanager
     def setter_cleanup(self, tag: str) -> Iterator[None]:
@@ -205,9 +212,9 @@ class Guard:
             try:
                 self._obtain(None if call.tag in self._ending_setters else call.write)
             except WriteRefused:
-                # A refusal or an error within a step starts the setter's cleanup before the runtime
-                # can end the setter.
-                if not call.stepped_by or not is_in_setter_cleanup(call.stepped_by):
+                # A setter without a declared cleanup starts its own within the refused step, before
+                # the runtime can end the setter.
+                if not call.is_cleaning_up or not call.is_cleaning_up():
                     raise
                 self._obtain(None)
         elif not call and self._thread.restriction and not is_plain_query(data):

@@ -26,6 +26,7 @@ from .._declarations._class import Action, Driver, Member, is_repeatable, long_s
 from .._links._errors import is_visa_error, link_failure_as_cause
 from .._links._link import DeviceError, is_method_thread
 from ._blocking import Pause, steps_of
+from ._cleanups import Cleanups, concerns_link
 from ._guard import Guard, has_link
 from ._interrupts import Interrupts
 
@@ -34,6 +35,7 @@ from ._interrupts import Interrupts
 YIELD_PAUSE_S = 0.1
 # The size of the tag `NAME_progress`.
 PROGRESS_BYTES_MAX = 250
+CLEANUP_FAILED = "; its cleanup has failed: "
 NEVER_RUN = "the driver was restarted or taken over before the setter had finished"
 
 
@@ -49,8 +51,10 @@ class Unfinished:
 
 @dataclass
 class _Run:
+    driver: Driver
     value: Any
     steps: Generator[object, Any, object]
+    is_cleaning_up: Callable[[], bool]
     ends_at: float
     due_at: float = float("inf")
     is_in_step: bool = False
@@ -72,12 +76,14 @@ class LongSetters:
         self._members = members(cls)
         self._timeouts = long_setters(cls)
         self._guard = guard
+        self._cleanups = Cleanups(cls, guard)
         self._interrupts = interrupts
         self._announce = announce
         self._report = report
         self._running: dict[str, _Run] = {}
         self._progress = dict.fromkeys(self._timeouts, "")
         self._unfinished = dict.fromkeys(self._timeouts, NEVER_RUN)
+        self._end_reasons: dict[str, str] = {}
         self._repeatable = {tag for tag in self._timeouts if is_repeatable(cls, tag)}
         self._interrupted = set(self._timeouts)
         self._timer: threading.Timer | None = None
@@ -89,13 +95,12 @@ class LongSetters:
 
     @property
     def is_running(self) -> bool:
-        return bool(self._running)
+        """Whether a step or a cleanup is still to come."""
+        return bool(self._due_times())
 
     def is_due(self) -> bool:
         """Any thread may call this."""
-        return any(
-            min(run.due_at, run.ends_at) <= time.monotonic() for run in list(self._running.values())
-        )
+        return any(due_at <= time.monotonic() for due_at in self._due_times().values())
 
     def is_done(self, tag: str) -> bool:
         return tag not in self._running
@@ -132,7 +137,10 @@ class LongSetters:
             if run.is_in_step:  # It calls the setter of its base class.
                 return setter(driver, value)
             if run.value == value:
-                return self._step(tag) if run.due_at <= time.monotonic() else None
+                if run.due_at <= time.monotonic():
+                    with self._cleaning_up_after_error(driver, tag):
+                        self._step(tag)
+                return None
 
         self.end(tag, "a new value has replaced it")
         if inspect.isgeneratorfunction(setter):
@@ -146,27 +154,35 @@ class LongSetters:
             )
 
         self._interrupted.discard(tag)
-        self._running[tag] = _Run(value, steps, time.monotonic() + seconds(self._timeouts[tag]))
+        is_cleaning_up = self._cleanups.detector(tag, self._step.__code__)
+        ends_at = time.monotonic() + seconds(self._timeouts[tag])
+        self._running[tag] = _Run(driver, value, steps, is_cleaning_up, ends_at)
         self._progress[tag] = f"setting {value}"
         self._unfinished[tag] = ""
-        return self._step(tag)
+        with self._cleaning_up_after_error(driver, tag):
+            self._step(tag)
+        return None
 
     def resume(self, driver: Driver) -> None:
-        """Runs the most overdue step. An exception ends only its setter, unless it concerns the
-        link.
+        """Runs the most overdue step or cleanup. An exception ends only its setter, unless it
+        concerns the link.
         """
         if not self.is_due():
             return
 
-        tag = min(
-            self._running,
-            key=lambda tag: min(self._running[tag].due_at, self._running[tag].ends_at),
-        )
+        due_times = self._due_times()
+        tag = min(due_times, key=lambda tag: due_times[tag])
+        if tag not in self._running:
+            error = self._clean_up(tag)
+            if error is not None and concerns_link(driver, error):
+                raise error  # The node then opens the link again.
+            return
+
         if time.monotonic() >= self._running[tag].ends_at:
             return self.end(tag, f"it has exceeded its timeout of {self._timeouts[tag]}")
 
         try:
-            with link_failure_as_cause(driver.link):
+            with self._cleaning_up_after_error(driver, tag), link_failure_as_cause(driver.link):
                 self._step(tag)
         except Exception as error:
             if isinstance(error, OSError | DeviceError) or is_visa_error(error):
@@ -179,45 +195,101 @@ class LongSetters:
             raise DeviceError(self._unfinished[tag]) from error
 
     def end(self, tag: str, reason: str) -> None:
-        """Runs the cleanup of the tag's setter, if that is running. A failure must not block the
-        stop or the safe value that follows.
+        """Ends the tag's setter if that is running, and calls its cleanup if that is owed. A
+        failure must not block the stop or the safe value that follows.
         """
+        with self._interrupts.allowed(False):
+            self._close_steps(tag, reason)
+            self._clean_up(tag)
+
+    def end_all(self, reason: str) -> None:
+        for tag in self._cleanups.due_times():
+            self._clean_up(tag)
+
+        for tag in list(self._running):
+            self._interrupted.add(tag)
+            self.end(tag, reason)
+
+    def _due_times(self) -> dict[str, float]:
+        """Returns when the next step, the timeout or the cleanup of each tag is due."""
+        steps = {tag: min(run.due_at, run.ends_at) for tag, run in self._running.copy().items()}
+        return self._cleanups.due_times() | steps
+
+    def _close_steps(self, tag: str, reason: str) -> None:
+        """Ends the setter at its pause, which runs its `finally` blocks."""
         if (run := self._running.get(tag)) is None or run.is_in_step:
             return
 
         del self._running[tag]
-        self._progress[tag] = self._unfinished[tag] = f"the setter has ended early: {reason}"
+        self._cleanups.on_setter_ended_early(tag)
+        self._end_reasons[tag] = f"the setter has ended early: {reason}"
+        self._show_end(tag)
         try:
             with self._interrupts.allowed(False), self._guard.setter_cleanup(tag):
                 run.steps.close()
         except Exception as error:
-            self._progress[tag] = self._unfinished[tag] = (
-                f"{self._unfinished[tag]}; its cleanup has failed: {error}"
-            )
-            print(ascii(self._unfinished[tag]))
+            self._show_end(tag, error)
+            self._end_reasons[tag] = self._unfinished[tag]
         self._schedule()
 
-    def end_all(self, reason: str) -> None:
-        for tag in list(self._running):
-            self._interrupted.add(tag)
-            self.end(tag, reason)
+    def _clean_up(self, tag: str) -> Exception | None:
+        """Calls the declared cleanup if it is owed, and returns its error."""
+        if tag not in self._cleanups.due_times():
+            return None
+
+        with self._interrupts.allowed(False):
+            try:
+                self._cleanups.run(tag)
+            except Exception as error:
+                self._show_end(tag, error)
+                return error
+            finally:
+                self._schedule()
+
+            # An earlier call may have failed. The cleanup may also have started the setter again.
+            if tag not in self._due_times():
+                self._show_end(tag)
+        return None
+
+    def _show_end(self, tag: str, cleanup_error: Exception | None = None) -> None:
+        text = self._end_reasons[tag]
+        if cleanup_error is not None:
+            text += f"{CLEANUP_FAILED}{cleanup_error}"
+            print(ascii(text))
+
+        self._progress[tag] = text
+        self._unfinished[tag] = text
+
+    @contextlib.contextmanager
+    def _cleaning_up_after_error(self, driver: Driver, tag: str) -> Generator[None, None, None]:
+        """Calls the cleanup at once, because the error may end the process. After an error of the
+        link it waits for the new connection, because a broken one can lose a send unnoticed.
+        """
+        try:
+            yield
+        except BaseException as error:
+            if not concerns_link(driver, error):
+                self._clean_up(tag)
+            raise
 
     def _step(self, tag: str) -> None:
         run = self._running[tag]
         try:
             with (
-                self._guard.setter_step(self._members[tag], run.value, self._step.__code__),
+                self._guard.setter_step(self._members[tag], run.value, run.is_cleaning_up),
+                self._cleanups.covering_step(tag, run.driver),
                 self._in_step(run),
             ):
                 progress = next(run.steps)
         except StopIteration:
             del self._running[tag]
+            self._cleanups.on_setter_returned(tag)
             self._progress[tag] = ""
         except BaseException as error:
             if isinstance(error, OSError) or is_visa_error(error):
                 self._interrupted.add(tag)
 
-            self.end(
+            self._close_steps(
                 tag,
                 str(error)
                 if isinstance(error, OSError | DeviceError)
@@ -245,12 +317,15 @@ class LongSetters:
         self, driver: Driver, member: Member, setter: Callable[[Any, Any], Any], value: Any
     ) -> Generator[Pause, Any, None]:
         def guarded() -> None:
-            with self._guard.setter_step(member, value, guarded.__code__):
+            with self._guard.setter_step(member, value, is_cleaning_up):
                 setter(driver, value)
+
+        is_cleaning_up = self._cleanups.detector(member.name, guarded.__code__)
+        steps = steps_of(guarded, is_cleaning_up, driver.link, self.device_timeout)
 
         # An interruption of the main thread would leave the setter's thread running beside the next
         # method.
-        with contextlib.closing(steps_of(guarded, driver.link, self.device_timeout)) as steps:
+        with contextlib.closing(steps):
             while True:
                 with self._interrupts.allowed(False):
                     pause = next(steps, None)
@@ -261,7 +336,7 @@ class LongSetters:
     def _schedule(self) -> None:
         if self._timer:
             self._timer.cancel()
-        if times := [min(run.due_at, run.ends_at) for run in self._running.values()]:
+        if times := self._due_times().values():
             self._timer = threading.Timer(max(0, min(times) - time.monotonic()), self._announce)
             self._timer.daemon = True
             self._timer.start()
