@@ -38,7 +38,7 @@ def sent(monkeypatch):
         async def stop(self, is_planned):
             self.stopped.set()
 
-    monkeypatch.setattr(_backends, "Move", Move)
+    monkeypatch.setattr(_move, "Move", Move)
     monkeypatch.setattr(_backends, "monitor_of", lambda _: None)
     return values
 

@@ -64,7 +64,7 @@ class StoppableSignalW(SignalW[V]):
     """
 
     def __init__(self, backend: TagBackend[V], timeout: float = TIMEOUT_S, name: str = "") -> None:
-        self._tag_backend = backend
+        self._moves = backend._moves
         self._sets = 0
         self._interruption: Interruption | None = None
         super().__init__(backend, timeout=timeout, name=name)
@@ -91,7 +91,7 @@ class StoppableSignalW(SignalW[V]):
 
     def _start(self, value: V, timeout: CalculatableTimeout) -> AsyncStatus[None]:
         self._replace_interruption(None)
-        self._tag_backend._stopped_with = self._tag_backend._unreached = None
+        self._moves.forget_stop()
         return super().set(value, timeout)
 
     async def _follow(
@@ -101,7 +101,7 @@ class StoppableSignalW(SignalW[V]):
         await first
         while (
             number == self._sets
-            and self._tag_backend._unreached is not None
+            and self._moves.unreached is not None
             and (interruption := self._interruption)
         ):
             is_resumed = await interruption.is_resumed()
@@ -136,7 +136,7 @@ class StoppableSignalW(SignalW[V]):
         """
         self._replace_interruption(interruption := Interruption() if success else None)
         try:
-            await self._tag_backend._stop(success)
+            await self._moves.stop(success)
         finally:
             if interruption:
                 interruption.expect_pause()
@@ -161,7 +161,7 @@ class StoppableSignalW(SignalW[V]):
             >>> await field.resume()
         """
         interruption = self._interruption
-        target = self._tag_backend._unreached
+        target = self._moves.unreached
         if (
             interruption
             and interruption.is_paused

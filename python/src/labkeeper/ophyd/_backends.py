@@ -22,10 +22,10 @@ from ophyd_async.core import (
 )
 
 from ..aio import Lab
-from ..errors import Cancelled, LabError
+from ..errors import LabError
 from ..types import Reading
 from ._monitor import Listener, monitor_of
-from ._move import UNLIMITED, Move
+from ._move import UNLIMITED, Moves
 
 V = TypeVar("V", bound=bool | int | float | str)
 
@@ -80,14 +80,7 @@ class TagBackend(SignalBackend[V]):
         self._type: Any = datatype
         self._listener: Listener | None = None
         self._is_on_request = False
-        # The moves that the site may still be executing. There can be several, because a rejected
-        # one does not replace its predecessor.
-        self._moves: list[Move] = []
-        # The `success` of the latest stop, until the signal's next `set`. A `set` reaches `put` in
-        # a task, so a stop can overtake it.
-        self._stopped_with: bool | None = None
-        # The target of the latest `set`, if a planned stop has interrupted it.
-        self._unreached: V | None = None
+        self._moves = Moves[V](lab, self._write)
 
     def source(self, name: str, read: bool) -> str:
         return f"labkeeper://{self._read or self._write if read else self._write or self._read}"
@@ -114,23 +107,7 @@ class TagBackend(SignalBackend[V]):
         if value is None or self._type(value) != value:
             raise ValueError(f"{value!r} is not a valid {self._type.__name__} for {self._write}")
 
-        if self._stopped_with is not None:
-            if self._stopped_with:
-                self._unreached = value
-                return
-            raise Cancelled(
-                f"{self._write} was stopped before its setpoint was sent",
-                "LAB3016",
-                "Set it again if it is still needed.",
-            )
-
-        move = Move(
-            self._lab, self._write, self._type(value), self._moves[-1] if self._moves else None
-        )
-        self._moves = [*(earlier for earlier in self._moves if not earlier.has_ended), move]
-        done = await move.wait()
-        if done is None and move is self._moves[-1]:
-            self._unreached = value
+        done = await self._moves.move_to(self._type(value))
         if self._read and done:
             await self._await_sample(done)
 
@@ -143,10 +120,6 @@ class TagBackend(SignalBackend[V]):
             done = reading.time or done
 
         await self._monitor.wait_for_sample(self._read, lambda time: time >= done)
-
-    async def _stop(self, success: bool) -> None:
-        self._stopped_with = success
-        await asyncio.gather(*(move.stop(success) for move in self._moves))
 
     async def get_datakey(self, source: str) -> DataKey:
         reading = await self._lab.read(self._read or self._write)

@@ -1,14 +1,17 @@
-"""One setpoint of a signal, from its commit until it is verified or stopped."""
+"""The setpoints of a signal, each from its commit until it is verified or stopped."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
 from datetime import datetime
+from typing import Generic, TypeVar
 
 from ..aio import Lab
 from ..errors import Cancelled, LabError, NotStopped, Rejected, StillGoing
 from ..types import Outcome, Value
+
+V = TypeVar("V", bound=Value)
 
 # The signal's own timeout ends a wait, so the client's timeout must not.
 UNLIMITED = "7d"
@@ -67,10 +70,15 @@ class Move:
         self.has_ended = self._is_stop_planned = False
 
     async def _send(self, value: Value, previous: Move | None) -> Outcome:
-        if previous and not previous._commit.done():
+        if previous:
             # Concurrent commits have no order, and the earlier setpoint must not replace this one.
-            await asyncio.wait([previous._commit])
+            await previous.wait_for_commit()
         return await self._lab.set(self._tag, value, check=False)
+
+    async def wait_for_commit(self) -> None:
+        """Does not raise the commit's error, which belongs to `wait`."""
+        if not self._commit.done():
+            await asyncio.wait([self._commit])
 
     async def wait(self) -> datetime | None:
         """Returns the site time at which the setpoint was verified, or `None` after a planned
@@ -174,3 +182,47 @@ class Move:
         except Rejected as error:
             if error.code not in _TOO_LATE_TO_CANCEL:
                 raise
+
+
+class Moves(Generic[V]):
+    """The moves of one tag. A signal's backend starts them, and the signal stops them."""
+
+    def __init__(self, lab: Lab, tag: str) -> None:
+        self._lab = lab
+        self._tag = tag
+        # The moves that the site may still be executing. There can be several, because a rejected
+        # one does not replace its predecessor.
+        self._open: list[Move] = []
+        # The `success` of the latest stop, until the signal's next `set`. A `set` reaches `move_to`
+        # in a task, so a stop can overtake it.
+        self._stopped_with: bool | None = None
+        self.unreached: V | None = None
+        """The target of the latest `set`, if a planned stop has interrupted it."""
+
+    def forget_stop(self) -> None:
+        self._stopped_with = None
+        self.unreached = None
+
+    async def move_to(self, target: V) -> datetime | None:
+        """Returns like `Move.wait`."""
+        if self._stopped_with is not None:
+            if self._stopped_with:
+                self.unreached = target
+                return None
+            raise Cancelled(
+                f"{self._tag} was stopped before its setpoint was sent",
+                "LAB3016",
+                "Set it again if it is still needed.",
+            )
+
+        move = Move(self._lab, self._tag, target, self._open[-1] if self._open else None)
+        self._open = [*(earlier for earlier in self._open if not earlier.has_ended), move]
+
+        verified_at = await move.wait()
+        if verified_at is None and move is self._open[-1]:
+            self.unreached = target
+        return verified_at
+
+    async def stop(self, success: bool) -> None:
+        self._stopped_with = success
+        await asyncio.gather(*(move.stop(success) for move in self._open))
