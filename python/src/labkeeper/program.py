@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Siz
 from functools import partial
 from typing import TYPE_CHECKING, Any, ParamSpec, Protocol, TypeVar, cast, overload
 
-from ._client._sync import Lab
+from ._client._sync import Lab, execute_plan
 from ._dev.saved_code import beginning_run
 from ._dev.used_devices import UsedDevices
 from ._formats._time import Duration
@@ -113,9 +113,10 @@ class Actor(Driver):
             ...         self.chiller = self.lab["cryo/chiller-1"]
         """
         self.lab = lab = self._connect(timeout=self._hello.timeout_ms / 1000)
+        selectors = [self._tag_path("*")]
         try:
-            found = self.lab._execute(
-                self.lab._session.read_local("TagService/GetTags", selectors=[self._tag_path("*")])
+            found = execute_plan(
+                lab, lambda session: session.read_local("TagService/GetTags", selectors=selectors)
             )
         except Rejected as error:
             raise ConfigError(

@@ -20,6 +20,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, cast, overload
 
+from .._client._sync import execute_plan
 from .._formats._time import Duration, seconds
 from .._plans._commands import MAILBOX_S
 from ..driver._declarations._class import Action, Kept, Tag, handlers, members
@@ -81,8 +82,8 @@ class Timer:
         """
         due = _now(self._actor) + seconds(after)
         setattr(self._actor, self._action.due_tag, due)
-        if self._actor._timers:
-            self._actor._timers.started[self._action.name] = due
+        if thread := _timer_thread(self._actor):
+            thread.started[self._action.name] = due
 
     def cancel(self) -> None:
         """Stops the timer. Its method is not called, even if the expiry is already in the mailbox.
@@ -149,7 +150,7 @@ class TimerAction(Action):
         self.retry_s = min(max(self.every_s or _RETRY_S, _FAST_BELOW_S), _RETRY_S)
 
         def expire(actor: Any, even_if_not_due: bool = True) -> None:
-            if actor._transactions and actor._transactions.time_left() is None:
+            if _is_outside_transaction(actor):
                 raise DeviceError(
                     "a timer runs only as an action, and needs feature level 4; see `labkeeper "
                     "cluster level`"
@@ -159,8 +160,8 @@ class TimerAction(Action):
                 # This comes first, so that the method can start or cancel its own timer.
                 due = self._next_due(getattr(actor, self.due_tag), _now(actor))
                 setattr(actor, self.due_tag, due)
-                if self.is_fast and actor._timers:
-                    actor._timers.fast[self.name].running_due = due or None
+                if self.is_fast and (thread := _timer_thread(actor)):
+                    thread.fast[self.name].running_due = due or None
                 if even_if_not_due or not self.is_fast:
                     method(actor)
 
@@ -350,17 +351,15 @@ class TimerThread:
         """Whether the timers wait after an outage. The site would hold back an expiry, and all
         later messages behind it.
         """
-        lab = self._actor.lab
+        device = self._actor._hello.device
         try:
-            return bool(
-                lab._execute(
-                    lab._session.call(
-                        "RunService/GetRun", device=self._actor._hello.device, limit=1
-                    )
-                ).suspended
+            run = execute_plan(
+                self._actor.lab,
+                lambda session: session.call("RunService/GetRun", device=device, limit=1),
             )
         except (InDoubt, Rejected):
             return False
+        return bool(run.suspended)
 
     def _send_expiry(self, name: str) -> None:
         if self.started.get(name) != getattr(self._actor, f"{name}_due") and self._is_suspended():
@@ -400,14 +399,24 @@ def add_store_action(cls: Any) -> None:
 
 def _store_kept_tags(actor: Any) -> None:
     """Stores what @on methods and fast timers have assigned. The actor calls it itself"""
-    if actor._transactions and actor._transactions.time_left() is None:
+    if _is_outside_transaction(actor):
         raise DeviceError("assignments need feature level 4; see `labkeeper cluster level`")
 
 
 def _now(actor: Any) -> float:
     """Returns the site time. It asks the node only if the local clock has been set."""
-    session = actor.lab._session
-    return float(actor.lab._execute(session.nodes.site_time(session.until())))
+    return float(execute_plan(actor.lab, lambda session: session.nodes.site_time(session.until())))
+
+
+def _is_outside_transaction(actor: Any) -> bool:
+    """Whether a node has called the method without a transaction, as below feature level 4."""
+    transactions = actor._transactions
+    return bool(transactions) and transactions.time_left() is None
+
+
+def _timer_thread(actor: Any) -> TimerThread | None:
+    """Returns None until the actor is open."""
+    return cast("TimerThread | None", actor._timers)
 
 
 def _timer_failed(actor: Any) -> bool | None:
