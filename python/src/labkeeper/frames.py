@@ -87,10 +87,11 @@ def to_polars(table: Readings | History) -> Any:
 def to_wide(history: History, every_ms: int) -> Any:
     import pandas as pd
 
-    if history._span_ms is None:
+    span_ms = history._span_ms
+    if span_ms is None:
         raise ValueError("this history does not know its period: query it again with lab.history")
 
-    start_ms, end_ms = history._span_ms
+    start_ms, end_ms = span_ms
     times = range(-(-start_ms // every_ms) * every_ms, end_ms, every_ms)
     if len(times) * max(len(history.tags), 1) > WIDE_CELLS_MAX:
         size = (
@@ -193,8 +194,9 @@ def columns(table: Readings | History) -> dict[str, Any]:
 
 
 def _readings_columns(readings: Readings) -> dict[str, Array | Categorical]:
-    if readings._packed and not readings._packed[0].text:
-        packed, index = readings._packed
+    wire_format = readings._packed
+    if wire_format and not wire_format[0].text:
+        packed, index = wire_format
         tags, units = (
             column[np.frombuffer(packed.place, "<u4")] for column in _index_arrays(index)
         )
@@ -237,16 +239,16 @@ def _index_arrays(index: ColumnIndex) -> tuple[Array, Array]:
 
 
 def _history_columns(history: History) -> dict[str, Array | Categorical]:
+    tag_histories = history._tag_histories
     names = ["time", "value", "quality"]
-    names += (
-        ["min", "max"]
-        if any(tag_history.interval_ms for tag_history in history._tag_histories)
-        else []
-    )
-    names += ["text"] if any(tag_history.text for tag_history in history._tag_histories) else []
+    if any(tag_history.interval_ms for tag_history in tag_histories):
+        names += ["min", "max"]
+    if any(tag_history.text for tag_history in tag_histories):
+        names.append("text")
+
     pieces = [
         piece
-        for _, group in groupby(history._tag_histories, attrgetter("tag"))
+        for _, group in groupby(tag_histories, attrgetter("tag"))
         for piece in _pieces(list(group), names)
     ]
     joined = {

@@ -53,9 +53,7 @@ def array(session: Session, tag: str, *, timeout: Duration | None = None) -> Pla
         array([400., 500., 600.])
     """
     reading, value = yield from _fetch(session, tag, session.until(timeout))
-    readings = _tags.to_readings([tag], {tag: reading})
-    readings._arrays = {tag: value}
-    return readings[tag]
+    return _tags.to_readings([tag], {tag: reading}, {tag: value})[tag]
 
 
 def fetch_measured(

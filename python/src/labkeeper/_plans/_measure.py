@@ -82,20 +82,21 @@ def complete(
         responses = []
         yield Sleep(BACKOFF_S)
 
-    readings = _tags.to_readings(globs, found)
-    readings._arrays = arrays
+    readings = _tags.to_readings(globs, found, arrays)
     readings._unsettled = unsettled
     if session.open_runs and arrays:
-        readings._axes = yield from _measure_axes(session, readings, until)
+        readings._axes = yield from _measure_axes(session, readings, list(arrays), until)
     session.setpoints.last_unsettled = unsettled
     return readings[tags] if isinstance(tags, str) and not _tags.is_glob(tags) else readings
 
 
-def _measure_axes(session: Session, readings: Readings, until: float) -> Plan[dict[str, Reading]]:
+def _measure_axes(
+    session: Session, readings: Readings, array_tags: list[str], until: float
+) -> Plan[dict[str, Reading]]:
     """Returns the axis of each good array that declares one. The history keeps no arrays, so the
     run must have the axis of this moment.
     """
-    traces = [readings[tag] for tag in readings._arrays if not readings[tag].is_bad]
+    traces = [readings[tag] for tag in array_tags if not readings[tag].is_bad]
     axis_tags = {trace.tag: trace.x for trace in traces if trace.x}
     found = {tag: readings[tag] for tag in axis_tags.values() if tag in readings}
 
@@ -106,7 +107,7 @@ def _measure_axes(session: Session, readings: Readings, until: float) -> Plan[di
         axes = _tags.to_readings(missing, messages)
         arrays = yield from _arrays.fetch_measured(session, messages, until)
         axes._arrays = arrays or {}
-        found |= {tag: axes[tag] for tag in axes._arrays}
+        found |= {tag: axes[tag] for tag in arrays or {}}
 
     usable = {tag for tag, axis in found.items() if not axis.is_bad and axis.value is not None}
     return {tag: found[axis] for tag, axis in axis_tags.items() if axis in usable}

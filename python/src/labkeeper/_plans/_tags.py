@@ -98,14 +98,19 @@ def read_all(session: Session, tags: Tags) -> Plan[Readings]:
     return to_readings(globs, found)
 
 
-def to_readings(globs: list[str], found: dict[str, Message]) -> Readings:
+def to_readings(
+    globs: list[str], found: dict[str, Message], arrays: dict[str, Any] | None = None
+) -> Readings:
     """Converts the `TagReading` messages that were returned for `globs`, and checks that every
-    named tag is among them.
+    named tag is among them. `arrays` replace the summaries of array tags.
     """
     readings = Readings(
         {tag: _raw_sample(found[tag]) for tag in sorted(found)},
         {tag: _metadata(reading) for tag, reading in found.items()},
     )
+    if arrays is not None:
+        readings._arrays = arrays
+
     _check_named_tags_exist(globs, readings)
     return readings
 
