@@ -198,6 +198,10 @@ class Tag(Member, Generic[T]):
     def __get__(self, driver: object, owner: type) -> Callable[[], T]:
         return partial(self._getter, driver)
 
+    def _wrap(self, wrapper: Callable[[Any], Callable[[Any], T]]) -> None:
+        """Replaces the getter with the result of a decorator."""
+        self._getter = wrapper(self._getter)
+
     @overload
     def write(self, setter: Method) -> Method: ...
     @overload
@@ -391,6 +395,10 @@ class Action(Member):
 
     def __get__(self, driver: object, owner: type) -> Callable[..., Any]:
         return partial(self._method, driver)
+
+    def _wrap(self, wrapper: Callable[[Any], Callable[..., object]]) -> None:
+        """Replaces the method with the result of a decorator."""
+        self._method = wrapper(self._method)
 
 
 if TYPE_CHECKING:

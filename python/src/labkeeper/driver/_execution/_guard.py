@@ -78,9 +78,9 @@ class Guard:
         for base in cls.__mro__:
             for name, attribute in list(vars(base).items()):
                 if isinstance(attribute, Action):
-                    attribute._method = self._wrap_write(cls, attribute, attribute._method)
+                    attribute._wrap(functools.partial(self._wrap_write, cls, attribute))
                 elif isinstance(attribute, Tag):
-                    attribute._getter = self._wrap_getter(attribute._getter)
+                    attribute._wrap(self._wrap_getter)
                 elif inspect.isfunction(attribute):
                     written = vars(attribute).get("writes")
                     tag = written.name if written else tags.get(name)

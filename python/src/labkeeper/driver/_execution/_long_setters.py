@@ -91,7 +91,7 @@ class LongSetters:
         for tag in self._timeouts:
             stop = self._members[self._members[tag].keys["stop"]]
             assert isinstance(stop, Action)
-            stop._method = self._ending_first(tag, stop._method)
+            stop._wrap(functools.partial(self._ending_first, tag))
 
     @property
     def is_running(self) -> bool:
