@@ -499,7 +499,7 @@ def names_for_completion(client: Shell[Any]) -> list[str]:
     blocking._subscriptions = set()
     blocking._session = client._session
     with blocking, suppress(LabError):
-        return blocking._execute(_devices.names(client._session))
+        return execute_plan(blocking, _devices.names)
     return []
 
 
@@ -528,5 +528,5 @@ def connect(
         degC
     """
     lab = Lab(endpoints, actor=actor, token=token, ca=ca, timeout=timeout)
-    lab._execute(lab._session.nodes.site_time(lab._session.until()))
+    execute_plan(lab, lambda session: session.nodes.site_time(session.until()))
     return lab
