@@ -104,8 +104,8 @@ def _measure_axes(
         until = max(until, session.until())
         response = yield from _request(session, missing, until)
         messages = {reading.tag: reading for reading in response.tags}
-        axes = _tags.to_readings(missing, messages)
         arrays = yield from _arrays.fetch_measured(session, messages, until)
+        axes = _tags.to_readings(missing, messages)
         axes._arrays = arrays or {}
         found |= {tag: axes[tag] for tag in arrays or {}}
 
