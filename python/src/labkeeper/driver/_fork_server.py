@@ -8,6 +8,7 @@ open instruments, which a fork would lose or duplicate.
 
 from __future__ import annotations
 
+import codecs
 import contextlib
 import gc
 import os
@@ -21,6 +22,8 @@ from pathlib import Path
 
 from .._rpc._wire import pb
 from . import _runtime
+from ._code import check_settings
+from ._declarations._class import Driver, complete, tag
 
 # The runtime imports it late, because it exists only on Linux.
 from ._execution import _timer  # noqa: F401
@@ -123,11 +126,27 @@ def _run_hooks_of_packages() -> None:
         site.addsitedir(os.path.realpath(packages))
 
 
-def main() -> None:
-    # Message classes are built on first use.
-    pb.ToDriver(hello={"settings": {"": {}}})
-    pb.FromDriver(done={})
+def _fill_caches() -> None:
+    """Does once what each process would do at its first use: it compiles the patterns of `inspect`,
+    loads a codec, and builds the classes of messages. That is half of a start's Python code.
+    """
 
+    class Example(Driver):
+        @tag(unit="V")
+        def voltage(self) -> float:
+            return 0.0
+
+    codecs.lookup("utf-8-sig")
+    complete(Example)
+    check_settings(Example, {})
+
+    hello = pb.ToDriver(hello={"settings": {"name": {"text": ""}}}, begin_by=0)
+    pb.ToDriver.FromString(hello.SerializeToString())
+    pb.FromDriver(done=pb.Value(number=0.0))
+
+
+def main() -> None:
+    _fill_caches()
     server = ForkServer()
     # A collection writes to each object that it visits, which would copy the shared memory.
     gc.freeze()

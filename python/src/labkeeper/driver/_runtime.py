@@ -74,12 +74,16 @@ INTERRUPTIBLE = {
     "handle_restricted_event",
     "resume_setter",
 }
+# The exceptions that fail a request, in addition to the class's own. Others end the process.
+EXPECTED_ERRORS: tuple[type[Exception], ...] = (OSError, DeviceError, ConfigError)
 # The responses of a gate to a connection that does not begin with a claim.
 GATE_REFUSALS = (b"BAD not a ", b"BAD no claim")
 GATE_REMEDY = 'give the device fence = { gate = "HOST:PORT" }, or pass --gate to `driver run`'
 
 
 def to_wire(value: Value | None) -> Any:
+    if type(value) is float:  # Most values are, and they need no further checks.
+        return pb.Value(number=value)
     return pb.Value() if value is None else to_value(value)
 
 
@@ -143,10 +147,7 @@ class NodeLink(Link):
 
     def _exchange(self, **fields: Any) -> bytes:
         require_method_thread()
-        with self._runtime.interrupts.allowed(False):
-            self._runtime.send(**fields)
-            response = self._runtime.inbox.get()
-
+        response = self._runtime.exchange(pb.FromDriver(**fields))
         if response.HasField("failure"):
             self._failure = to_exception(response.failure)
             if not self._receipts and isinstance(self._failure, ConnectionError):
@@ -203,9 +204,19 @@ class Runtime:
             self._crash(error)
 
     def send(self, **fields: Any) -> None:
+        self.interrupts.call_deferring(self._send_message, pb.FromDriver(**fields))
+
+    def exchange(self, message: Any) -> Any:
+        """Sends a request for the node's link, and returns the response."""
+        return self.interrupts.call_deferring(self._send_and_wait, message)
+
+    def _send_and_wait(self, message: Any) -> Any:
+        self._send_message(message)
+        return self.inbox.get()
+
+    def _send_message(self, message: Any) -> None:
         try:
-            with self.interrupts.allowed(False):
-                self._port.send(pb.FromDriver(**fields))
+            self._port.send(message)
         except OSError:
             kill_process_group()
 
@@ -255,16 +266,17 @@ class Runtime:
         with contextlib.suppress(OSError):
             while True:
                 message = self._port.receive(pb.ToDriver)
-                if message.HasField("lease"):
+                kind = message.WhichOneof("kind")
+                if kind == "lease":
                     self._renew(message.lease.until, message.lease.credit)
                     if message.lease.discards_input:
                         self._follows_other_device = True
                     if message.lease.interrupts:
                         self.interrupts.request()
-                elif message.HasField("permission"):
+                elif kind == "permission":
                     self._permissions.put(message.permission)
                 else:
-                    if message.WhichOneof("kind") not in ("received", "failure"):
+                    if kind not in ("received", "failure"):
                         self.interrupts.withdraw()  # It was meant for the previous request.
                     self.inbox.put(message)
         kill_process_group()
@@ -345,7 +357,7 @@ class Runtime:
         kind = request.WhichOneof("kind")
         try:
             with self.interrupts.allowed(kind in INTERRUPTIBLE):
-                return self._handle(request)
+                return self._handle(kind, request)
         except Interrupted as interrupted:
             self._report_doubt()
             if kind == "action":
@@ -359,16 +371,9 @@ class Runtime:
                 )
             }
 
-    def _handle(self, request: Any) -> dict[str, Any]:
-        expected: tuple[type[Exception], ...] = (
-            OSError,
-            DeviceError,
-            ConfigError,
-            *self._driver.expected,
-        )
-
+    def _handle(self, kind: str, request: Any) -> dict[str, Any]:
+        expected = (*EXPECTED_ERRORS, *self._driver.expected)
         if isinstance(self._driver.link, Link):
-            kind = request.WhichOneof("kind")
             self._driver.link._begin_request(
                 is_first_send=kind in ("read", "probe", "write", "resume_setter"),
                 is_open=kind == "open",
@@ -378,16 +383,16 @@ class Runtime:
                 self._driver.link._discard_input()
 
         try:
-            match request.WhichOneof("kind"):
+            match kind:
+                case "read":
+                    return {"done": self._read(request.read)}
                 case "hello":
                     return {"hello": self._hello(request.hello)}
                 case "describe":
                     return {"description": self._description()}
-                case "read":
-                    return {"done": self._read(request.read)}
                 case "probe":
                     return {"done": to_wire(self._probe(request.probe))}
-                case "write" | "run" as kind:
+                case "write" | "run":
                     self._write(getattr(request, kind), request.begin_by)
                 case "action":
                     return {"action": self._action_step(request.action, request.begin_by)}
@@ -556,22 +561,26 @@ class Runtime:
         }
 
     def _read(self, name: str) -> Any:
-        member = self._members[name]
         self._long_setters.report_if_unfinished(name)
-        with self._getters.calling(
-            name, may_reopen=not self._actions.is_running and not self._long_setters.is_running
-        ):
-            if isinstance(member, Kept):
-                # The site compares it with the setpoint, so it must be the stored value.
-                value = vars(self._driver).get(name, member.default)
-            else:
-                value = getattr(self._driver, name)()
-            if member.element is None:
-                return to_wire(member.plain(value))
+        return self._getters.call(name, self._fetch, self._may_reopen)
 
-            unit = member.keys.get("unit", "")
-            for part in () if value is None else to_parts(name, value, member.element, unit):
-                self.send(array_part=part)
+    def _may_reopen(self) -> bool:
+        return not self._actions.is_running and not self._long_setters.is_running
+
+    def _fetch(self, name: str) -> Any:
+        """Returns a tag's value for the node. An array is sent in parts instead."""
+        member = self._members[name]
+        if isinstance(member, Kept):
+            # The site compares it with the setpoint, so it must be the stored value.
+            value = vars(self._driver).get(name, member.default)
+        else:
+            value = getattr(self._driver, name)()
+        if member.element is None:
+            return to_wire(member.plain(value))
+
+        unit = member.keys.get("unit", "")
+        for part in () if value is None else to_parts(name, value, member.element, unit):
+            self.send(array_part=part)
         return pb.Value()
 
     def _probe(self, name: str) -> bool:
@@ -579,13 +588,14 @@ class Runtime:
         link = self._driver.link if has_link(self._driver) else Link()
         receipts = link._receipts
         reads = set[str]()
+
+        def call_noting_reads(name: str) -> Any:
+            with noting_reads(reads):
+                return getattr(self._driver, name)()
+
         value = None
-        with (
-            contextlib.suppress(DeviceError),
-            self._getters.calling(name, may_reopen=False),
-            noting_reads(reads),
-        ):
-            value = getattr(self._driver, name)()
+        with contextlib.suppress(DeviceError):
+            value = self._getters.call(name, call_noting_reads, may_reopen=lambda: False)
 
         if has_link(self._driver):
             link._discard_late_responses()

@@ -13,12 +13,15 @@ import time
 import traceback
 from collections.abc import Callable, Iterator
 from types import FrameType
+from typing import TypeVar
 
 from ...errors import Unreachable
 from .._declarations._class import Driver
-from .._links._errors import is_visa_error, is_visa_timeout, link_failure_as_cause
+from .._links._errors import is_visa_error, is_visa_timeout, raise_link_failure
 from .._links._link import DeviceError, Link
 from ._port import ConfigError
+
+T = TypeVar("T")
 
 # These describe a response, not the connection, even if the class lists them in `expected`.
 PARSE_ERRORS = (ValueError, LookupError, IndexError, KeyError, TypeError, ArithmeticError)
@@ -54,16 +57,19 @@ class Getters:
         self._on_doubt = on_doubt
         self._troubled_since: dict[str, float] = {}
 
-    @contextlib.contextmanager
-    def calling(self, name: str, *, may_reopen: bool) -> Iterator[None]:
-        """Surrounds one call of a getter. Raises `DeviceError` in place of an exception that does
-        not concern the connection.
+    def call(self, name: str, getter: Callable[[str], T], may_reopen: Callable[[], bool]) -> T:
+        """Calls `getter` with the tag's name. Raises `DeviceError` in place of an exception that
+        does not concern the connection.
         """
         link = self._driver.link if isinstance(self._driver.link, Link) else Link()
         timeouts = link._timeouts
+        link._failure = None
         try:
-            with link_failure_as_cause(link):
-                yield
+            try:
+                value = getter(name)
+            except Exception as error:
+                raise_link_failure(link, error)
+                raise
         except DeviceError as error:
             cause = error.__context__ or error
             self._record(
@@ -79,7 +85,7 @@ class Getters:
 
             now = time.monotonic()
             if (
-                may_reopen
+                may_reopen()
                 and not isinstance(error, PARSE_ERRORS)
                 and now > self._troubled_since.get(name, now) + RECOVER_EVERY_S
             ):
@@ -93,7 +99,9 @@ class Getters:
 
             self._record(name, is_troubled=True)
             raise DeviceError(f"{name} raised {type(error).__name__}: {error}") from error
+
         self._record(name, is_troubled=link._timeouts != timeouts)
+        return value
 
     def _concerns_connection(self, error: Exception) -> bool:
         expected = [kind for kind in self._driver.expected if kind not in PARSE_ERRORS]

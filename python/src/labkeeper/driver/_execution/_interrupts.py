@@ -8,7 +8,11 @@ import contextlib
 import signal
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from typing import TypeVar
+
+A = TypeVar("A")
+R = TypeVar("R")
 
 
 class Interrupted(BaseException):
@@ -38,9 +42,7 @@ class Interrupts:
 
     @contextlib.contextmanager
     def allowed(self, is_allowed: bool) -> Iterator[None]:
-        """Allows or defers interruptions. An exchange with the node must defer them, so that its
-        messages stay paired.
-        """
+        """Allows or defers interruptions."""
         if threading.get_ident() != self._thread:
             yield
             return
@@ -53,6 +55,21 @@ class Interrupts:
         finally:
             self._is_allowed = previous
         self._raise_if_due()
+
+    def call_deferring(self, function: Callable[[A], R], argument: A) -> R:
+        """Like a call in `allowed(False)`, at a third of its cost. Each exchange with the node
+        needs this, so that its messages stay paired.
+        """
+        if not self._is_allowed or threading.get_ident() != self._thread:
+            return function(argument)
+
+        try:
+            self._is_allowed = False
+            result = function(argument)
+        finally:
+            self._is_allowed = True
+        self._raise_if_due()
+        return result
 
     def _raise_if_due(self) -> None:
         if self._is_allowed and self._is_pending:

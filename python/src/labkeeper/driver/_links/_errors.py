@@ -43,12 +43,14 @@ def link_failure_as_cause(link: Link) -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        if (
-            link._failure is None
-            or isinstance(error, OSError | DeviceError)
-            or is_visa_timeout(error)
-        ):
-            raise
+        raise_link_failure(link, error)
+        raise
+
+
+def raise_link_failure(link: Link, error: Exception) -> None:
+    """Raises the link's last error if `error` may be its consequence."""
+    is_own_cause = isinstance(error, OSError | DeviceError) or is_visa_timeout(error)
+    if link._failure is not None and not is_own_cause:
         raise link._failure from error
 
 

@@ -51,9 +51,8 @@ class MethodThread(threading.Thread):
 
 
 def is_method_thread() -> bool:
-    return threading.current_thread() is threading.main_thread() or isinstance(
-        threading.current_thread(), MethodThread
-    )
+    thread = threading.current_thread()
+    return thread is threading.main_thread() or isinstance(thread, MethodThread)
 
 
 def require_method_thread() -> None:
@@ -394,7 +393,7 @@ class Link:
         """Encodes a line. It may contain a user's setpoint text, so an invalid line raises
         `DeviceError` and is not treated as a bug.
         """
-        if any(end in line for end in ("\r", "\n", self.send_end or "\n")):
+        if "\r" in line or "\n" in line or (self.send_end and self.send_end in line):
             raise DeviceError(
                 f"{line!r} contains a line terminator, which would start another command"
             )
