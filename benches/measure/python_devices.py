@@ -25,9 +25,10 @@ from dataclasses import astuple, dataclass
 from pathlib import Path
 from statistics import median
 
-import labkeeper
 import tomlkit
 from harness import PROGRAM, ROOT, Site, until
+
+import labkeeper
 
 GETTER = """
     @tag(unit="K")

@@ -8,15 +8,16 @@ import signal
 import subprocess
 from datetime import UTC, datetime, timedelta
 
-import labkeeper
-import labkeeper.aio
 import pytest
 from anneal_faults import anneal, anneal_site, assert_same_as_undisturbed, journal
 from conftest import LONG_LEASE
 from harness import PROGRAM, Site, http, until
+from rigging import HEAD, RIG, good, hosted, recorder, seen, site_toml, state_of, tool
+
+import labkeeper
+import labkeeper.aio
 from labkeeper.driver._authoring._new import write_project
 from labkeeper.driver._deployment import _deploy
-from rigging import HEAD, RIG, good, hosted, recorder, seen, site_toml, state_of, tool
 
 
 @pytest.fixture(scope="module")

@@ -10,15 +10,16 @@ import socket
 from itertools import accumulate
 from pathlib import Path
 
-import labkeeper
 import pytest
 from conftest import LONG_LEASE
 from harness import PROGRAM, Site, until
+from rigging import HEAD, good, running, seen, state_of, tool
+from test_driver_deploy import write_wheel
+
+import labkeeper
 from labkeeper.driver._authoring._new import write_project
 from labkeeper.driver._code import Code
 from labkeeper.driver._deployment import _lock
-from rigging import HEAD, good, running, seen, state_of, tool
-from test_driver_deploy import write_wheel
 
 CODE = """
 import os, random, subprocess, sys, time

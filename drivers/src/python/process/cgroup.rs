@@ -140,6 +140,26 @@ impl Cgroup {
         STARTS.run(move || cgroups.add(process).map(Some)).await
     }
 
+    /// Explains the kill, if the kernel has killed one of the group's processes for lack of memory.
+    pub(super) fn memory_fault(&self) -> Option<String> {
+        let events = fs::read_to_string(self.0.join("memory.events")).ok()?;
+        let kills = events
+            .lines()
+            .find_map(|line| line.strip_prefix("oom_kill "))?;
+        if kills == "0" {
+            return None;
+        }
+
+        let limit = fs::read_to_string(self.0.join("memory.max")).ok()?;
+        let limit = match limit.trim().parse::<u64>() {
+            Ok(bytes) => format!("{} MiB", bytes >> 20),
+            Err(_) => "the host's memory".to_owned(),
+        };
+        Some(format!(
+            "it ran out of memory, with a limit of {limit}; fix the leak, or raise {MEMORY_MAX_VARIABLE}"
+        ))
+    }
+
     /// Kills the processes that are left in the group, and removes it.
     pub(super) async fn remove(self) {
         for _ in 0..REMOVE_ATTEMPTS {
@@ -164,5 +184,27 @@ impl Cgroup {
             // Ignore the error: it may have exited already.
             let _ = kill_process(member, Signal::KILL);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kill_for_lack_of_memory_is_explained() -> io::Result<()> {
+        let folder = tempfile::tempdir()?;
+        let group = Cgroup(folder.path().to_owned());
+        assert_eq!(group.memory_fault(), None);
+
+        fs::write(group.0.join("memory.max"), "67108864\n")?;
+        let events = |kills| format!("max 9\noom 1\noom_kill {kills}\noom_group_kill 0\n");
+        fs::write(group.0.join("memory.events"), events(0))?;
+        assert_eq!(group.memory_fault(), None);
+
+        fs::write(group.0.join("memory.events"), events(1))?;
+        let fault = group.memory_fault().unwrap_or_default();
+        assert!(fault.contains("a limit of 64 MiB"), "{fault}");
+        Ok(())
     }
 }

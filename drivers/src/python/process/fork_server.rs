@@ -35,8 +35,9 @@ use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
 /// How long a server may take to import the runtime and to fork. That takes 0.2 s on an idle host.
-/// After this time, the driver starts in a new interpreter.
-const FIRST_FORK_MAX: Duration = Duration::from_secs(10);
+/// After this time, the driver starts in a new interpreter. On an overloaded host that is no
+/// quicker, so the time equals the timeout of a start.
+const FIRST_FORK_MAX: Duration = Duration::from_secs(30);
 /// The same for a server that has forked before. It needs milliseconds, and a safe value may wait
 /// for this start.
 const NEXT_FORK_MAX: Duration = Duration::from_secs(2);

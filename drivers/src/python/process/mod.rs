@@ -137,17 +137,19 @@ impl Processes {
             _ = port.ready(Interest::PRIORITY) => {}
         }
 
-        let status = process.end().await;
+        let mut report = match process.end().await {
+            Ok(status) => format!("the driver process ended with {status}"),
+            Err(_) => "the driver process ended with an unknown status".to_owned(),
+        };
         if let Some(cgroup) = cgroup {
+            if let Some(fault) = cgroup.memory_fault() {
+                report = format!("{report}: {fault}");
+            }
             cgroup.remove().await;
         }
-        let tail = timeout(TAIL_WAIT, tail).await.ok().and_then(Result::ok);
 
-        let status = status.map_or_else(|_| "an unknown status".into(), |known| known.to_string());
-        let report = format!(
-            "the driver process ended with {status}\n{}",
-            tail.unwrap_or_default()
-        );
+        let tail = timeout(TAIL_WAIT, tail).await.ok().and_then(Result::ok);
+        let report = format!("{report}\n{}", tail.unwrap_or_default());
         Ok(report.trim_end().to_owned())
     }
 
