@@ -36,6 +36,11 @@
 //! configuration, the nodes or their sessions may visit the whole state. A session renewal does
 //! not.
 //!
+//! **Parts.** Each subject has a part, such as `AccessState`, `Alarms` or `RunRecords`. A method of
+//! a part names in its signature what else it reads and changes: the shared values of `context`,
+//! other parts, the audit log and the effects. [`Machine`] dispatches the commands, executes the
+//! operations that change several parts, and answers the queries of other crates.
+//!
 //! [`invariant`] lists the numbered invariants. The state machine does not depend on encodings,
 //! disks, networks, consensus or drivers. It trusts the caller to pass only committed entries.
 
@@ -44,6 +49,7 @@ pub mod alarms;
 mod audit;
 pub mod cluster;
 pub mod commands;
+mod context;
 pub mod dedup;
 pub mod documents;
 pub mod dump;
@@ -114,8 +120,8 @@ pub use state::{
 };
 
 use labkeeper_model::site::SiteSpec;
-use labkeeper_model::{ErrorCode, LogIndex, Name, NodeId, SessionId, TagPath, Timestamp, msg};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use labkeeper_model::{ErrorCode, LogIndex, Name, TagPath, Timestamp, msg};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 /// The replicated state of a site. [`Machine::apply`] changes it. Records are reference-counted, so
@@ -133,33 +139,23 @@ pub struct Machine {
     /// adds a few hundred bytes.
     previous_clusters: Vec<PreviousCluster>,
     site: Arc<SiteSpec>,
-    site_version: u64,
-    site_versions: SiteVersions,
-    nodes: BTreeMap<NodeId, NodeInfo>,
+    site_history: site::versions::SiteHistory,
+    nodes: cluster::nodes::Nodes,
     /// Includes removed segments: if a segment came back with a smaller epoch, a stale owner would
     /// pass the fence.
     ownerships: BTreeMap<String, Ownership>,
-    /// The newest session of each node. The session of a removed node is kept only while it is
-    /// alive.
-    sessions: BTreeMap<NodeId, Session>,
-    /// Id of the newest session in the site; 0 before the first.
-    last_session: SessionId,
-    draining: BTreeSet<NodeId>,
-    allowed_voters: BTreeSet<Name>,
-    /// The latest reports of how many devices a node can reach, by segment and node.
-    reach_reports: BTreeMap<String, BTreeMap<NodeId, ReachReport>>,
-    path_reports: PathReports,
+    sessions: ownership::session::Sessions,
+    reach: ownership::reach::Reach,
+    paths: ownership::paths::Paths,
     /// The node that opens the local ports of each segment, unless a device names others.
     port_hosts: BTreeMap<Name, Name>,
-    /// Segments that moved because their owner could not reach the devices.
-    cooldowns: BTreeMap<String, Cooldown>,
     /// Oldest first.
     takeovers: VecDeque<Arc<TakeoverRecord>>,
     holds: BTreeMap<TagPath, Hold>,
     drifts: BTreeMap<TagPath, Drift>,
     quarantined: BTreeMap<Name, Quarantine>,
     device_moves: DeviceMoves,
-    setpoints: BTreeMap<TagPath, Arc<Setpoint>>,
+    setpoints: state::Setpoints,
     commands: commands::CommandTable,
     audit: audit::AuditLog,
     alarms: alarms::Alarms,
@@ -175,11 +171,8 @@ pub struct Machine {
     restores: restores::Restores,
     outages: outage::Outages,
     access: access::AccessState,
-    /// The authenticated caller of the command that is being applied; `None` between commands.
-    audit_identity: Option<audit::AuditIdentity>,
-    /// Whether the command that is being applied has the credential of a program or an actor, or
-    /// claims to come from one; false between commands.
-    is_program_request: bool,
+    /// The caller of the command that is being applied; empty between commands.
+    caller: access::Caller,
     dedup_table: dedup::DedupTable,
     keys: cluster::keys::KeyState,
     /// The highest Raft term of any applied entry.
@@ -204,7 +197,7 @@ impl Machine {
         let corrections = self.time_corrections;
 
         let mut effects = Vec::new();
-        let outage_start = self.outage_ended_by(&command);
+        let outage_start = self.sessions.outage_ended_by(self.time, &command);
         let reply = self.dispatch(command, &mut effects);
         if let (Some(since), Ok(_)) = (outage_start, &reply) {
             self.record_quorum_loss(since, &mut effects);
@@ -264,15 +257,17 @@ impl Machine {
                     return Ok(Reply::Done);
                 }
 
-                self.is_program_request = request.program_device().is_some()
-                    || request.origin.actor.starts_with(access::PROGRAM_PREFIX);
+                self.caller.begin_request(&request);
                 let is_start = matches!(request.operation, Operation::Run(_));
                 let handled = self.handle_request(*request, effects);
-                self.is_program_request = false;
+                self.caller.end_request();
 
                 let reply = handled?;
                 match sender {
-                    Some((program, id)) if is_start => self.record_inner_run(&program, &id),
+                    Some((program, id)) if is_start => {
+                        self.run_records
+                            .record_inner_run(self.feature_level, &program, &id)
+                    }
                     Some((program, id)) => self.record_program_command(program, id, &[]),
                     None => {}
                 }
@@ -361,7 +356,13 @@ impl Machine {
             LogCommand::Alarm(command) => self.alarms_command(command, effects),
             LogCommand::Interlock(command) => self.interlocks_command(command, effects),
             LogCommand::Operate(command) => self.operate_command(command, effects),
-            LogCommand::Notification(command) => self.notifications_command(command),
+            LogCommand::Notification(command) => self.notifications.apply(
+                &self.context(),
+                &self.alarms,
+                &self.nodes,
+                &self.sessions,
+                command,
+            ),
             LogCommand::Access(command) => self.access_command(command, effects),
             LogCommand::Keys(command) => self.keys_command(command, effects),
             LogCommand::Part(part) => self.store_part(part),

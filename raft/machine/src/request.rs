@@ -216,7 +216,12 @@ impl Machine {
             Ok(Some(caller)) => caller,
             Ok(None) => return self.execute_or_audit_refusal(request, Ok(()), effects),
             Err(rejection) => {
-                self.audit_unauthenticated(&request, rejection.code);
+                self.access.audit_unauthenticated(
+                    &self.context(),
+                    &request,
+                    rejection.code,
+                    &mut self.audit,
+                );
                 return Err(rejection);
             }
         };
@@ -236,11 +241,11 @@ impl Machine {
         // not count as a use of the credential.
         let is_renewal = matches!(request.operation, Operation::Control(_, ControlOp::Renew));
         let credential = audit_identity.credential;
-        let reply = self.with_audit_identity(audit_identity, |machine| {
+        let reply = self.with_identity(Some(audit_identity), |machine| {
             machine.execute_or_audit_refusal(request, authorization, effects)
         })?;
         if !is_renewal && let Some(id) = credential {
-            self.mark_used(id);
+            self.access.mark_used(self.time, id);
         }
 
         Ok(reply)
@@ -257,7 +262,8 @@ impl Machine {
         let summary = RequestSummary::from_request(&request);
         let reply = authorization.and_then(|()| self.execute_once(request, effects));
         if let (Some(summary), Err(rejection)) = (&summary, &reply) {
-            self.audit_refused_request(summary, rejection);
+            self.audit
+                .write_refused_request(&self.context(), summary, rejection);
         }
         reply
     }
@@ -287,20 +293,34 @@ impl Machine {
                 self.release_hold(&tag, adopt, (actor, reason), effects)
             }
             Operation::Alarm(alarm, operation) => self.alarm_op(&alarm, operation, origin, effects),
-            Operation::Control(scope, operation) => {
-                self.control_op(scope, operation, origin, effects)
-            }
+            Operation::Control(scope, operation) => self.control_locks.apply(
+                &self.context(),
+                scope,
+                operation,
+                origin,
+                &mut self.audit,
+                effects,
+            ),
             Operation::Interlock(interlock, operation) => {
                 self.interlock_op(&interlock, operation, &origin, effects)
             }
             Operation::Logbook(operation) => self.logbook_op(operation, &origin, effects),
-            Operation::ChangeDocument(change) => self.change_document(change, actor, reason),
+            Operation::ChangeDocument(change) => {
+                self.documents
+                    .apply(&self.context(), change, actor, reason, &mut self.audit)
+            }
             Operation::StartRestore(request) => self.start_restore(request, origin, effects),
             Operation::CancelRestore { id } => self.cancel_restore(&id, &origin, effects),
             Operation::ResolveOutage { work, resume } => {
                 self.resolve_outage(&work, resume, &origin, effects)
             }
-            Operation::TestRoute { route } => self.test_route(&route, actor, reason),
+            Operation::TestRoute { route } => self.notifications.test_route(
+                &self.context(),
+                &route,
+                actor,
+                reason,
+                &mut self.audit,
+            ),
             Operation::AppendRun(append) => self.append_run(append, actor, effects),
             Operation::Run(operation) => self.run_op(operation, &origin, effects),
             Operation::ApplySite {

@@ -6,12 +6,13 @@
 //! step only moves forward, so a repeated or delayed append changes nothing.
 
 use crate::cluster::time_correction::TimeStep;
+use crate::context::Context;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::run_records::OutputClaim;
 use crate::text::{ACTOR_LEN_MAX, DETAIL_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::{PythonLink, SiteSpec};
-use labkeeper_model::{ErrorCode, Name, Timestamp, msg};
+use labkeeper_model::{ErrorCode, Name, TagPath, Timestamp, msg};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -232,7 +233,7 @@ impl Machine {
 
     pub(crate) fn append_run(
         &mut self,
-        append: RunAppend,
+        mut append: RunAppend,
         actor: &str,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
@@ -251,78 +252,18 @@ impl Machine {
             ));
         }
 
-        let stored_attempt = self.runs.get(&append.device).map_or(0, |run| run.attempt);
-        let same_run = self
-            .runs
-            .get(&append.device)
-            .filter(|run| run.id == append.run);
-        let is_writer = same_run
-            .is_some_and(|run| run.attempt == append.attempt && run.writer == append.writer);
-        if !is_writer && stored_attempt.checked_add(1) != Some(append.attempt) {
-            let message = msg!(stale_run_writer, append.device, stored_attempt);
-            return Err(Rejection::new(ErrorCode::StaleRunWriter, message));
+        check_writer_and_order(&self.runs, &append)?;
+        let stored = self.runs.get(&append.device);
+        let is_new = stored.is_none_or(|run| run.id != append.run);
+        if is_new {
+            self.run_records
+                .check_new_journal(&append.device, &append.run)?;
         }
 
-        let (next, is_full) = same_run.map_or((0, false), |run| (run.steps.len(), run.is_full));
-        if let Some(step) = &append.step
-            && !is_full
-            && step.number as usize > next
-        {
-            return Err(Rejection::new(
-                ErrorCode::BadRequest,
-                msg!(step_out_of_order, step.number, next),
-            ));
-        }
-        if same_run.is_none() {
-            self.check_new_journal(&append.device, &append.run)?;
-        }
-
-        let RunAppend {
-            device,
-            run: id,
-            attempt,
-            writer,
-            code,
-            step,
-            end,
-            pause_if_forced,
-            claim,
-        } = append;
-        let now = self.time;
-        let stored = self.runs.remove(&device).filter(|run| run.id == id);
-        let is_new = stored.is_none();
-
-        let mut run = Run {
-            attempt,
-            writer,
-            ..stored.unwrap_or_else(|| Run {
-                id,
-                code,
-                started: now,
-                ..Run::default()
-            })
-        };
-
-        let was_open = run.end.is_none();
-        if was_open {
-            if let Some(step) = &step
-                && !run.is_full
-                && self.feature_level >= FeatureLevel::Four
-            {
-                self.drop_finished_journals(
-                    run.bytes.saturating_add(step.bytes()).min(RUN_BYTES_MAX),
-                );
-            }
-
-            let other_bytes: usize = self.runs.values().map(|other| other.bytes).sum();
-            let bytes_max = RUN_BYTES_MAX.min(ALL_RUNS_BYTES_MAX.saturating_sub(other_bytes));
-            if let Some(step) = step {
-                run.store(step, now, bytes_max);
-            }
-            run.end = end.map(|end| RunEnd { time: now, ..end });
-        }
-        let new_end = if was_open { run.end.clone() } else { None };
-        self.runs.insert(device.clone(), run);
+        let device = append.device.clone();
+        let pause_if_forced = append.pause_if_forced;
+        let claim = append.claim.take();
+        let new_end = store_append(&self.context(), &mut self.runs, append);
 
         if is_new {
             self.suspend_late_start(&device, effects);
@@ -340,44 +281,126 @@ impl Machine {
 
         Ok(Reply::Done)
     }
+}
 
-    /// Drops the steps of finished runs, oldest first, until `needed_bytes` are free. Each run
-    /// keeps its outcome and its attempt.
-    fn drop_finished_journals(&mut self, needed_bytes: usize) {
-        loop {
-            let used_bytes: usize = self.runs.values().map(|run| run.bytes).sum();
-            if used_bytes.saturating_add(needed_bytes) <= ALL_RUNS_BYTES_MAX {
-                return;
-            }
-
-            let finished = self
-                .runs
-                .values_mut()
-                .filter(|run| run.end.is_some() && run.bytes > 0);
-            let Some(oldest) = finished.min_by_key(|run| run.end.as_ref().map(|end| end.time))
-            else {
-                return;
-            };
-
-            oldest.steps = Vec::new();
-            oldest.bytes = 0;
-            oldest.is_full = true;
-        }
+/// Rejects an append from an earlier process, and a step that would leave a gap.
+fn check_writer_and_order(runs: &Runs, append: &RunAppend) -> Result<(), Rejection> {
+    let stored_attempt = runs.get(&append.device).map_or(0, |run| run.attempt);
+    let same_run = runs.get(&append.device).filter(|run| run.id == append.run);
+    let is_writer =
+        same_run.is_some_and(|run| run.attempt == append.attempt && run.writer == append.writer);
+    if !is_writer && stored_attempt.checked_add(1) != Some(append.attempt) {
+        let message = msg!(stale_run_writer, append.device, stored_attempt);
+        return Err(Rejection::new(ErrorCode::StaleRunWriter, message));
     }
 
-    /// Fails the unfinished runs after a restore. The lost cluster may have executed steps that
-    /// their journals do not have.
-    pub(crate) fn fail_restored_runs(&mut self) {
-        let message = "the site was restored from an earlier state, so the run cannot be resumed; check its devices";
-        let end = RunEnd {
-            state: "failed".to_owned(),
-            message: message.to_owned(),
-            traceback: String::new(),
-            time: self.time,
+    let (next, is_full) = same_run.map_or((0, false), |run| (run.steps.len(), run.is_full));
+    if let Some(step) = &append.step
+        && !is_full
+        && step.number as usize > next
+    {
+        return Err(Rejection::new(
+            ErrorCode::BadRequest,
+            msg!(step_out_of_order, step.number, next),
+        ));
+    }
+
+    Ok(())
+}
+
+/// Stores an append in its run's journal, which replaces that of another run. Returns the end
+/// of the run, if this append has ended it.
+fn store_append(context: &Context, runs: &mut Runs, append: RunAppend) -> Option<RunEnd> {
+    let RunAppend {
+        device,
+        run: id,
+        attempt,
+        writer,
+        code,
+        step,
+        end,
+        ..
+    } = append;
+    let now = context.time;
+    let stored = runs.remove(&device).filter(|run| run.id == id);
+
+    let mut run = Run {
+        attempt,
+        writer,
+        ..stored.unwrap_or_else(|| Run {
+            id,
+            code,
+            started: now,
+            ..Run::default()
+        })
+    };
+
+    let was_open = run.end.is_none();
+    if was_open {
+        if let Some(step) = &step
+            && !run.is_full
+            && context.feature_level >= FeatureLevel::Four
+        {
+            drop_finished_journals(
+                runs,
+                run.bytes.saturating_add(step.bytes()).min(RUN_BYTES_MAX),
+            );
+        }
+
+        let other_bytes: usize = runs.values().map(|other| other.bytes).sum();
+        let bytes_max = RUN_BYTES_MAX.min(ALL_RUNS_BYTES_MAX.saturating_sub(other_bytes));
+        if let Some(step) = step {
+            run.store(step, now, bytes_max);
+        }
+        run.end = end.map(|end| RunEnd { time: now, ..end });
+    }
+    let new_end = if was_open { run.end.clone() } else { None };
+    runs.insert(device, run);
+    new_end
+}
+
+/// Drops the steps of finished runs, oldest first, until `needed_bytes` are free. Each run
+/// keeps its outcome and its attempt.
+fn drop_finished_journals(runs: &mut Runs, needed_bytes: usize) {
+    loop {
+        let used_bytes: usize = runs.values().map(|run| run.bytes).sum();
+        if used_bytes.saturating_add(needed_bytes) <= ALL_RUNS_BYTES_MAX {
+            return;
+        }
+
+        let finished = runs
+            .values_mut()
+            .filter(|run| run.end.is_some() && run.bytes > 0);
+        let Some(oldest) = finished.min_by_key(|run| run.end.as_ref().map(|end| end.time)) else {
+            return;
         };
 
-        for run in self.runs.values_mut().filter(|run| run.end.is_none()) {
-            run.end = Some(end.clone());
-        }
+        oldest.steps = Vec::new();
+        oldest.bytes = 0;
+        oldest.is_full = true;
     }
+}
+
+/// Fails the unfinished runs after a restore. The lost cluster may have executed steps that
+/// their journals do not have.
+pub(crate) fn fail_restored_runs(now: Timestamp, runs: &mut Runs) {
+    let message = "the site was restored from an earlier state, so the run cannot be resumed; check its devices";
+    let end = RunEnd {
+        state: "failed".to_owned(),
+        message: message.to_owned(),
+        traceback: String::new(),
+        time: now,
+    };
+
+    for run in runs.values_mut().filter(|run| run.end.is_none()) {
+        run.end = Some(end.clone());
+    }
+}
+
+pub(crate) fn running_tag(site: &SiteSpec, program: &Name) -> Option<TagPath> {
+    Some(TagPath::new(
+        &site.devices.get(program)?.segment,
+        program,
+        &Name::new("running").ok()?,
+    ))
 }

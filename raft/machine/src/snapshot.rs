@@ -7,8 +7,14 @@
 //! this crate has a bug. A node must start even then, so nothing here panics or fails.
 //! [`Machine::restore`] accepts the dump as it is, and records every inconsistency.
 
+use crate::access::Caller;
 use crate::audit::AuditLog;
+use crate::cluster::nodes::Nodes;
 use crate::commands::CommandTable;
+use crate::ownership::paths::Paths;
+use crate::ownership::reach::Reach;
+use crate::ownership::session::Sessions;
+use crate::site::versions::SiteHistory;
 use crate::{Dump, Machine, ViolationLog};
 use std::sync::Arc;
 
@@ -26,18 +32,18 @@ impl Machine {
             site_id: self.site_id,
             previous_clusters: self.previous_clusters.clone(),
             site: Arc::clone(&self.site),
-            site_version: self.site_version,
-            site_versions: self.site_versions.clone(),
-            nodes: self.nodes.clone(),
+            site_version: self.site_history.version(),
+            site_versions: self.site_history.recent().clone(),
+            nodes: self.nodes.by_id().clone(),
             ownerships: self.ownerships.clone(),
-            sessions: self.sessions.clone(),
-            last_session: self.last_session,
-            draining: self.draining.clone(),
-            allowed_voters: self.allowed_voters.clone(),
-            reach_reports: self.reach_reports.clone(),
-            path_reports: self.path_reports.clone(),
+            sessions: self.sessions.by_node().clone(),
+            last_session: self.sessions.last_id(),
+            draining: self.nodes.draining().clone(),
+            allowed_voters: self.nodes.allowed_voters().clone(),
+            reach_reports: self.reach.reports().clone(),
+            path_reports: self.paths.reports().clone(),
             port_hosts: self.port_hosts.clone(),
-            cooldowns: self.cooldowns.clone(),
+            cooldowns: self.reach.cooldowns().clone(),
             takeovers: self.takeovers.iter().map(Arc::clone).collect(),
             holds: self.holds.clone(),
             drifts: self.drifts.clone(),
@@ -79,18 +85,13 @@ impl Machine {
             site_id: dump.site_id,
             previous_clusters: dump.previous_clusters,
             site: dump.site,
-            site_version: dump.site_version,
-            site_versions: dump.site_versions,
-            nodes: dump.nodes,
+            site_history: SiteHistory::restore(dump.site_version, dump.site_versions),
+            nodes: Nodes::restore(dump.nodes, dump.draining, dump.allowed_voters),
             ownerships: dump.ownerships,
-            sessions: dump.sessions,
-            last_session: dump.last_session,
-            draining: dump.draining,
-            allowed_voters: dump.allowed_voters,
-            reach_reports: dump.reach_reports,
-            path_reports: dump.path_reports,
+            sessions: Sessions::restore(dump.sessions, dump.last_session),
+            reach: Reach::restore(dump.reach_reports, dump.cooldowns),
+            paths: Paths::restore(dump.path_reports),
             port_hosts: dump.port_hosts,
-            cooldowns: dump.cooldowns,
             takeovers: dump.takeovers.into(),
             holds: dump.holds,
             drifts: dump.drifts,
@@ -112,8 +113,7 @@ impl Machine {
             run_records: dump.run_records,
             keys: dump.keys,
             access: dump.access,
-            audit_identity: None,
-            is_program_request: false,
+            caller: Caller::default(),
             dedup_table: dump.dedup_table,
             term: dump.term,
             running_hash: dump.running_hash,

@@ -28,11 +28,13 @@ impl Machine {
     }
 
     pub(crate) fn fire_timers(&mut self, effects: &mut Vec<Effect>) -> Reply {
-        self.fire_control_lock_timers(effects);
+        let context = self.context();
+        self.control_locks
+            .fire_timers(&context, &mut self.audit, effects);
         self.fire_interlocks_timers(effects);
         self.fire_failure_timers(effects);
         self.fire_access_timers(effects);
-        self.fire_run_timers();
+        self.run_records.fire_timers(&context, &mut self.audit);
 
         // Alarm timers fire after those above, which can raise alarms.
         self.fire_alarms_timers(effects);

@@ -37,26 +37,21 @@ impl Machine {
 
     /// Returns the version of the site configuration; 0 before the first.
     pub fn site_version(&self) -> u64 {
-        self.site_version
+        self.site_history.version()
     }
 
     /// Returns the site's nodes by id.
     pub fn nodes(&self) -> &BTreeMap<NodeId, NodeInfo> {
-        &self.nodes
+        self.nodes.by_id()
     }
 
     /// Returns a node's name, or a text with its id if the node is unknown or was removed.
     pub fn node_name(&self, id: NodeId) -> String {
-        self.nodes
-            .get(&id)
-            .map_or_else(|| format!("node {id}"), |node| node.name.to_string())
+        self.nodes.name(id)
     }
 
     pub fn node_by_name(&self, name: &str) -> Option<(NodeId, &NodeInfo)> {
-        self.nodes
-            .iter()
-            .find(|(_, node)| node.name.as_str() == name)
-            .map(|(id, node)| (*id, node))
+        self.nodes.by_name(name)
     }
 
     /// Returns the ownership of a segment. A removed segment keeps its owner until the owner has
@@ -87,7 +82,7 @@ impl Machine {
         let ownership = self.stored_ownership(segment);
         session != SessionId(0)
             && (ownership.owner, ownership.session, ownership.epoch) == (Some(node), session, epoch)
-            && self.live_session(node, session).is_ok()
+            && self.sessions.require_live(node, session).is_ok()
             && self.has_segment(segment)
     }
 
@@ -116,17 +111,17 @@ impl Machine {
     /// Returns the newest session of each node. The session of a removed node is included only
     /// while it is alive.
     pub fn sessions(&self) -> &BTreeMap<NodeId, Session> {
-        &self.sessions
+        self.sessions.by_node()
     }
 
     /// Returns a node's newest session, whether it is alive or has ended.
     pub fn session(&self, node: NodeId) -> Option<&Session> {
-        self.sessions.get(&node)
+        self.sessions.get(node)
     }
 
     /// Returns whether a node is being drained.
     pub fn draining(&self, node: NodeId) -> bool {
-        self.draining.contains(&node)
+        self.nodes.is_draining(node)
     }
 
     /// Returns which node should own a segment, and why; `None` if the site has no such segment.

@@ -5,6 +5,7 @@
 //! transitions (time, epochs, revisions) need two states, and are checked where the transition is
 //! made.
 
+use crate::alarms::is_permanent_alarm;
 use crate::commands::lifecycle::{is_set_by, is_valid_transition};
 use crate::commands::{COMMANDS_MAX, CommandPhase};
 use crate::dedup::DEDUP_ENTRIES_MAX;
@@ -92,7 +93,7 @@ impl StateChecker<'_> {
     }
 
     fn nodes(&mut self) {
-        let nodes = &self.machine.nodes;
+        let nodes = self.machine.nodes();
         let names: BTreeSet<&Name> = nodes.values().map(|node| &node.name).collect();
         let instances: BTreeSet<_> = nodes.values().map(|node| node.instance).collect();
         let unique = names.len() == nodes.len() && instances.len() == nodes.len();
@@ -109,32 +110,32 @@ impl StateChecker<'_> {
 
     fn sessions(&mut self) {
         let machine = self.machine;
-        for (node, session) in &machine.sessions {
-            let is_consistent = session.id <= machine.last_session
+        for (node, session) in machine.sessions() {
+            let is_consistent = session.id <= machine.sessions.last_id()
                 && session.alive == session.ended.is_none()
                 && session.id != SessionId(0);
             self.check(is_consistent, Invariant::SessionsGrow, || {
                 format!(
                     "{session:?} of node {node}, newest {}",
-                    machine.last_session
+                    machine.sessions.last_id()
                 )
             });
 
-            let is_member_or_alive = machine.nodes.contains_key(node) || session.alive;
+            let is_member_or_alive = machine.nodes.contains(*node) || session.alive;
             self.check(is_member_or_alive, Invariant::SessionsGrow, || {
                 format!("{session:?} of node {node}, which was removed")
             });
         }
 
         let ids: BTreeSet<_> = machine
-            .sessions
+            .sessions()
             .values()
             .map(|session| session.id)
             .collect();
         self.check(
-            ids.len() == machine.sessions.len(),
+            ids.len() == machine.sessions().len(),
             Invariant::SessionsGrow,
-            || format!("{:?}", machine.sessions),
+            || format!("{:?}", machine.sessions()),
         );
     }
 
@@ -147,7 +148,7 @@ impl StateChecker<'_> {
         for (segment, ownership) in &machine.ownerships {
             let session = ownership
                 .owner
-                .and_then(|owner| machine.sessions.get(&owner))
+                .and_then(|owner| machine.sessions.get(owner))
                 .filter(|session| session.alive);
             let alive = ownership.owner.is_none()
                 || session.is_some_and(|session| session.id == ownership.session);
@@ -173,7 +174,7 @@ impl StateChecker<'_> {
             let unowned = machine.stored_ownership(segment.as_str()).owner.is_none();
             let usable = machine
                 .nodes
-                .keys()
+                .ids()
                 .find(|node| self.is_usable(**node, segment.as_str()));
             self.check(
                 !unowned || usable.is_none(),
@@ -185,18 +186,15 @@ impl StateChecker<'_> {
 
     fn is_usable(&self, node: NodeId, segment: &str) -> bool {
         let machine = self.machine;
-        let alive = machine
-            .sessions
-            .get(&node)
-            .is_some_and(|session| session.alive);
+        let alive = machine.sessions.is_alive(node);
         let info = machine
             .nodes
-            .get(&node)
+            .get(node)
             .zip(machine.site.segments.get_key_value(segment));
         let has_drivers = machine.missing_driver(node, segment).is_none();
         alive
             && has_drivers
-            && !machine.draining.contains(&node)
+            && !machine.nodes.is_draining(node)
             && info.is_some_and(|(info, (name, _))| reaches(info, name))
     }
 
@@ -220,21 +218,23 @@ impl StateChecker<'_> {
         });
 
         let unconfigured = machine
-            .reach_reports
+            .reach
+            .reports()
             .keys()
-            .chain(machine.cooldowns.keys())
-            .chain(machine.path_reports.keys())
+            .chain(machine.reach.cooldowns().keys())
+            .chain(machine.paths.reports().keys())
             .find(|segment| !machine.has_segment(segment));
         self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || {
             format!("{unconfigured:?}")
         });
 
         let unknown_node = machine
-            .reach_reports
+            .reach
+            .reports()
             .values()
             .flat_map(|reports| reports.keys())
-            .chain(&machine.draining)
-            .find(|id| !machine.nodes.contains_key(id));
+            .chain(machine.nodes.draining())
+            .find(|id| !machine.nodes.contains(**id));
         self.check(unknown_node.is_none(), Invariant::RecordsConfigured, || {
             format!("node {unknown_node:?}")
         });
@@ -379,10 +379,9 @@ impl StateChecker<'_> {
             || format!("{} rows of the alarm journal", numbers.len()),
         );
 
-        let unconfigured = machine
-            .alarm_records()
-            .map(|(id, _)| id)
-            .find(|id| id.area() != "system" && !machine.is_permanent_alarm(id));
+        let unconfigured = machine.alarm_records().map(|(id, _)| id).find(|id| {
+            id.area() != "system" && !is_permanent_alarm(&machine.site, &machine.nodes, id)
+        });
         self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || {
             format!("{unconfigured:?}")
         });
@@ -396,7 +395,7 @@ impl StateChecker<'_> {
             .awaited
             .iter()
             .chain(keys.node_keys.keys())
-            .all(|id| self.machine.nodes.contains_key(id));
+            .all(|id| self.machine.nodes.contains(*id));
         let bounded = are_all_members
             && keys.invites.len() <= crate::cluster::keys::INVITES_MAX
             && keys.authorities.len() <= 2;

@@ -9,9 +9,12 @@
 //! and the end of the first. A chain of approvals therefore never outlasts one login.
 
 use super::authorize::is_recent_login;
+use super::credentials::NewSession;
 use super::operation::ChangeResult;
-use super::{Credential, Digest};
+use super::{AccessState, Credential};
 use crate::Machine;
+use crate::audit::AuditLog;
+use crate::context::Context;
 use crate::reply::{Effect, Rejection};
 use crate::text::check_len;
 use labkeeper_model::access::CredentialId;
@@ -22,12 +25,10 @@ use std::sync::Arc;
 /// the minutes for which a code is valid.
 pub const APPROVAL_CODE_LEN: usize = 12;
 
-impl Machine {
-    /// Returns the session that has approved a code, unless the approval has been used or has
-    /// expired.
-    pub fn approving_session(&self, code: &str, now: Timestamp) -> Option<&Credential> {
-        let now = now.max(self.time);
-        let mut sessions = self.access.credentials.values().map(Arc::as_ref);
+impl AccessState {
+    /// See [`Machine::approving_session`].
+    pub(crate) fn approving_session(&self, code: &str, now: Timestamp) -> Option<&Credential> {
+        let mut sessions = self.credentials.values().map(Arc::as_ref);
         sessions.find(|session| {
             session.approved_code.as_deref() == Some(code)
                 && session.is_valid(now)
@@ -35,14 +36,13 @@ impl Machine {
         })
     }
 
-    pub(super) fn approve_login(&mut self, code: String) -> ChangeResult {
+    pub(super) fn approve_login(&mut self, context: &Context, code: String) -> ChangeResult {
         self.oidc_provider()?;
         check_len("code", &code, APPROVAL_CODE_LEN)?;
-        let caller_credential = self
-            .audit_identity
-            .as_ref()
-            .and_then(|identity| identity.credential);
-        let Some(session) = caller_credential.and_then(|id| self.valid_credential_mut(id)) else {
+        let caller_credential = context.caller.credential();
+        let Some(session) =
+            caller_credential.and_then(|id| self.valid_credential_mut(context.time, id))
+        else {
             return Ok(None);
         };
         session.approved_code = Some(code);
@@ -51,11 +51,13 @@ impl Machine {
 
     pub(super) fn log_in_with_approval(
         &mut self,
+        context: &Context,
         code: &str,
-        digest: Digest,
-        from: &str,
+        new: NewSession<'_>,
+        audit: &mut AuditLog,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Rejection> {
+        let digest = new.digest;
         if self.has_credential(&digest) {
             return Ok(());
         }
@@ -63,21 +65,31 @@ impl Machine {
             approving @ Credential {
                 user: Some(name), ..
             },
-        ) = &self.approving_session(code, self.time).cloned()
+        ) = &self.approving_session(code, context.time).cloned()
         else {
             return Err(Rejection::new(
                 ErrorCode::OidcLoginRefused,
                 msg!(approval_expired),
             ));
         };
-        self.start_session(name, digest, from, effects)?;
-        if let Some(session) = self.valid_credential_mut(CredentialId::from_digest(&digest)) {
+        self.start_session(context, name, new, audit, effects)?;
+        if let Some(session) =
+            self.valid_credential_mut(context.time, CredentialId::from_digest(&digest))
+        {
             session.created = approving.created;
             session.expires = approving.expires;
         }
-        if let Some(session) = self.valid_credential_mut(approving.id()) {
+        if let Some(session) = self.valid_credential_mut(context.time, approving.id()) {
             session.approved_code = None;
         }
         Ok(())
+    }
+}
+
+impl Machine {
+    /// Returns the session that has approved a code, unless the approval has been used or has
+    /// expired.
+    pub fn approving_session(&self, code: &str, now: Timestamp) -> Option<&Credential> {
+        self.access.approving_session(code, now.max(self.time))
     }
 }

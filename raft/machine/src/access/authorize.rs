@@ -1,7 +1,8 @@
 //! Defines which permission each operation needs, and where. It is one exhaustive `match`, so a new
 //! operation without a permission does not compile.
 
-use super::{AccessOp, Credential, Identity};
+use super::{AccessOp, AccessState, Credential, Identity};
+use crate::alarms::{interlock_alarm_priority, is_field_alarm};
 use crate::outage::Work;
 use crate::reply::Rejection;
 use crate::run_records::RunOp;
@@ -10,6 +11,7 @@ use crate::{
     RampOp,
 };
 use labkeeper_model::access::{AccessTarget, Permission, Role};
+use labkeeper_model::site::SiteSpec;
 use labkeeper_model::system_alarm::Subject;
 use labkeeper_model::{
     AlarmId, ErrorCode, Name, Scope, SystemAlarm, TagPath, Timestamp, Value, msg,
@@ -21,6 +23,80 @@ const SHIFT_LENGTH: Duration = Duration::from_secs(8 * 3_600);
 /// How long a password login counts as recent for the two-person rule. An older session may be a
 /// browser that was left open.
 const RECENT_LOGIN_MAX: Duration = Duration::from_secs(5 * 60);
+
+impl AccessState {
+    fn authorize(
+        &self,
+        caller: &Identity<'_>,
+        op: &AccessOp,
+        now: Timestamp,
+    ) -> Result<(), Rejection> {
+        let admin = || caller.require(Permission::Admin, &AccessTarget::Site);
+        // Users manage their own account only from a password login. Otherwise a token could create
+        // another token with more permissions or a longer lifetime.
+        let own_account_or_admin = |user: Option<&Name>| match caller
+            .credential
+            .filter(|credential| user.is_some() && credential.user.as_ref() == user)
+        {
+            Some(session) if session.is_session() => Ok(()),
+            Some(_) => {
+                admin().map_err(|_| Rejection::new(ErrorCode::Forbidden, msg!(password_needed)))
+            }
+            None => admin(),
+        };
+        match op {
+            AccessOp::EnableAuth
+            | AccessOp::DisableAuth
+            | AccessOp::AddUser { .. }
+            | AccessOp::SetDisabled {
+                disabled: false, ..
+            } => admin(),
+            AccessOp::SetGrants { grants, .. } if grants.contains(&Role::Admin.into()) => admin(),
+            AccessOp::SetGrants { name, .. }
+            | AccessOp::SetDisabled { name, .. }
+            | AccessOp::RemoveUser { name } => {
+                admin().and_then(|()| self.check_not_last_admin(caller, name))
+            }
+            AccessOp::SetPassword { name, .. } => own_account_or_admin(Some(name)),
+            AccessOp::CreateToken { user, .. } => own_account_or_admin(user.as_ref()),
+            AccessOp::Revoke { id } if caller.credential.map(Credential::id) == Some(*id) => Ok(()),
+            AccessOp::Revoke { id } => own_account_or_admin(
+                self.credentials
+                    .get(id)
+                    .and_then(|credential| credential.user.as_ref()),
+            ),
+            AccessOp::SetOidcProvider { .. } | AccessOp::SetOidcGroup { .. } => admin(),
+            AccessOp::ApproveLogin { .. }
+                if caller
+                    .credential
+                    .is_some_and(|session| is_recent_login(session, now)) =>
+            {
+                Ok(())
+            }
+            AccessOp::ApproveLogin { .. } => Err(Rejection::new(
+                ErrorCode::OidcLoginRefused,
+                msg!(approval_needs_login, RECENT_LOGIN_MAX.as_secs() / 60),
+            )),
+            AccessOp::SetSecret { .. } | AccessOp::RemoveSecret { .. } => {
+                caller.require(Permission::Configure, &AccessTarget::Site)
+            }
+        }
+    }
+
+    /// Refuses to remove the last admin, unless the caller is root on a node (through the admin
+    /// socket). Root is exempt because the last admin's laptop may have been lost, and root can
+    /// create a new admin. Only local users count, because the others cannot log in while the
+    /// OpenID Connect provider is down.
+    fn check_not_last_admin(&self, caller: &Identity<'_>, name: &Name) -> Result<(), Rejection> {
+        let admins = self.users.iter().filter(|(_, user)| {
+            !user.disabled && user.oidc.is_none() && user.grants.contains(&Role::Admin.into())
+        });
+        if !caller.is_root() && admins.map(|(admin, _)| admin).eq([name]) {
+            return Err(Rejection::new(ErrorCode::LastAdmin, msg!(only_admin, name)));
+        }
+        Ok(())
+    }
+}
 
 impl Machine {
     /// Checks whether a command would be authorized if it were committed on this state at `now`.
@@ -76,7 +152,7 @@ impl Machine {
         let operate =
             |tag: &TagPath| caller.require(Permission::Operate, &device_target(tag.device()));
         match operation {
-            Operation::Access(operation) => self.authorize_access_op(caller, operation, now),
+            Operation::Access(operation) => self.access.authorize(caller, operation, now),
             Operation::Countersign(request) => {
                 operate(&request.tag).and_then(|()| check_recent_login(caller, now))
             }
@@ -141,7 +217,7 @@ impl Machine {
             Operation::AppendRun(append) => {
                 caller.require(Permission::Operate, &device_target(append.device.as_str()))
             }
-            Operation::Run(operation) => self.authorize_run_op(caller, operation),
+            Operation::Run(operation) => self.run_records.authorize(&self.site, caller, operation),
             Operation::Ramp {
                 tag,
                 op: RampOp::Resume | RampOp::Halt,
@@ -154,14 +230,15 @@ impl Machine {
                     device_target(record.tag.device())
                 }),
             ),
-            Operation::Logbook(operation) => self.authorize_logbook_op(caller, operation),
+            Operation::Logbook(operation) => self.logbook.authorize(caller, operation),
             Operation::Alarm(alarm, operation) => {
                 self.authorize_alarm_op(caller, alarm, *operation, now)
             }
             Operation::Control(scope, ControlOp::Break) => {
                 // A control lock is broken as a whole, including any part outside the named scope.
                 let broken = self
-                    .conflicting_locks(scope, &caller.name)
+                    .control_locks
+                    .conflicting(&self.context(), scope, &caller.name)
                     .into_iter()
                     .chain([scope.clone()]);
                 broken
@@ -173,10 +250,10 @@ impl Machine {
                 ControlOp::Take { .. } | ControlOp::Renew | ControlOp::Give | ControlOp::Ask,
             ) => caller.require(Permission::Operate, &AccessTarget::Scope(scope.clone())),
             Operation::Interlock(name, InterlockOp::Reset) => {
-                self.require_on_interlock(caller, Permission::Operate, name.as_str())
+                require_on_interlock(&self.site, caller, Permission::Operate, name.as_str())
             }
             Operation::Interlock(name, InterlockOp::Defeat { .. } | InterlockOp::EndDefeat) => {
-                self.require_on_interlock(caller, Permission::Configure, name.as_str())
+                require_on_interlock(&self.site, caller, Permission::Configure, name.as_str())
             }
             Operation::TestRoute { .. }
             | Operation::ApplySite { .. }
@@ -199,23 +276,6 @@ impl Machine {
         self.site
             .tag(tag)
             .is_some_and(|(_, spec)| spec.accept(value).is_ok_and(|value| spec.is_safe(&value)))
-    }
-
-    /// Requires a permission on every device that an interlock guards.
-    fn require_on_interlock(
-        &self,
-        caller: &Identity<'_>,
-        permission: Permission,
-        name: &str,
-    ) -> Result<(), Rejection> {
-        caller.require(permission, &AccessTarget::Anywhere)?;
-        let mut tags = self
-            .site
-            .interlocks
-            .get(name)
-            .into_iter()
-            .flat_map(|interlock| &interlock.tags);
-        tags.try_for_each(|tag| caller.require(permission, &device_target(tag.device())))
     }
 
     /// Returns where an operation on a system alarm needs its permission. The team that gets an
@@ -269,11 +329,11 @@ impl Machine {
             AlarmOp::OutOfService | AlarmOp::ReturnToService => Permission::Configure,
         };
         match alarm.as_str().split('/').nth(1) {
-            Some(name) if self.is_field_alarm(alarm) => {
+            Some(name) if is_field_alarm(&self.site, alarm) => {
                 caller.require(permission, &device_target(name))?
             }
-            Some(name) if self.interlock_alarm_priority(alarm).is_some() => {
-                self.require_on_interlock(caller, permission, name)?
+            Some(name) if interlock_alarm_priority(&self.site, alarm).is_some() => {
+                require_on_interlock(&self.site, caller, permission, name)?
             }
             _ => {
                 for target in self.system_alarm_targets(alarm, op) {
@@ -289,79 +349,22 @@ impl Machine {
             Ok(())
         }
     }
+}
 
-    fn authorize_access_op(
-        &self,
-        caller: &Identity<'_>,
-        op: &AccessOp,
-        now: Timestamp,
-    ) -> Result<(), Rejection> {
-        let admin = || caller.require(Permission::Admin, &AccessTarget::Site);
-        // Users manage their own account only from a password login. Otherwise a token could create
-        // another token with more permissions or a longer lifetime.
-        let own_account_or_admin = |user: Option<&Name>| match caller
-            .credential
-            .filter(|credential| user.is_some() && credential.user.as_ref() == user)
-        {
-            Some(session) if session.is_session() => Ok(()),
-            Some(_) => {
-                admin().map_err(|_| Rejection::new(ErrorCode::Forbidden, msg!(password_needed)))
-            }
-            None => admin(),
-        };
-        match op {
-            AccessOp::EnableAuth
-            | AccessOp::DisableAuth
-            | AccessOp::AddUser { .. }
-            | AccessOp::SetDisabled {
-                disabled: false, ..
-            } => admin(),
-            AccessOp::SetGrants { grants, .. } if grants.contains(&Role::Admin.into()) => admin(),
-            AccessOp::SetGrants { name, .. }
-            | AccessOp::SetDisabled { name, .. }
-            | AccessOp::RemoveUser { name } => {
-                admin().and_then(|()| self.check_not_last_admin(caller, name))
-            }
-            AccessOp::SetPassword { name, .. } => own_account_or_admin(Some(name)),
-            AccessOp::CreateToken { user, .. } => own_account_or_admin(user.as_ref()),
-            AccessOp::Revoke { id } if caller.credential.map(Credential::id) == Some(*id) => Ok(()),
-            AccessOp::Revoke { id } => own_account_or_admin(
-                self.access
-                    .credentials
-                    .get(id)
-                    .and_then(|credential| credential.user.as_ref()),
-            ),
-            AccessOp::SetOidcProvider { .. } | AccessOp::SetOidcGroup { .. } => admin(),
-            AccessOp::ApproveLogin { .. }
-                if caller
-                    .credential
-                    .is_some_and(|session| is_recent_login(session, now)) =>
-            {
-                Ok(())
-            }
-            AccessOp::ApproveLogin { .. } => Err(Rejection::new(
-                ErrorCode::OidcLoginRefused,
-                msg!(approval_needs_login, RECENT_LOGIN_MAX.as_secs() / 60),
-            )),
-            AccessOp::SetSecret { .. } | AccessOp::RemoveSecret { .. } => {
-                caller.require(Permission::Configure, &AccessTarget::Site)
-            }
-        }
-    }
-
-    /// Refuses to remove the last admin, unless the caller is root on a node (through the admin
-    /// socket). Root is exempt because the last admin's laptop may have been lost, and root can
-    /// create a new admin. Only local users count, because the others cannot log in while the
-    /// OpenID Connect provider is down.
-    fn check_not_last_admin(&self, caller: &Identity<'_>, name: &Name) -> Result<(), Rejection> {
-        let admins = self.access.users.iter().filter(|(_, user)| {
-            !user.disabled && user.oidc.is_none() && user.grants.contains(&Role::Admin.into())
-        });
-        if !caller.is_root() && admins.map(|(admin, _)| admin).eq([name]) {
-            return Err(Rejection::new(ErrorCode::LastAdmin, msg!(only_admin, name)));
-        }
-        Ok(())
-    }
+/// Requires a permission on every device that an interlock guards.
+fn require_on_interlock(
+    site: &SiteSpec,
+    caller: &Identity<'_>,
+    permission: Permission,
+    name: &str,
+) -> Result<(), Rejection> {
+    caller.require(permission, &AccessTarget::Anywhere)?;
+    let mut tags = site
+        .interlocks
+        .get(name)
+        .into_iter()
+        .flat_map(|interlock| &interlock.tags);
+    tags.try_for_each(|tag| caller.require(permission, &device_target(tag.device())))
 }
 
 fn device_target(name: &str) -> AccessTarget {

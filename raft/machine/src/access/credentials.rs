@@ -3,13 +3,15 @@
 //! `time_correction`).
 
 use super::operation::ChangeResult;
-use super::users::describe_grants;
-use super::{Authentication, check_capacity};
-use crate::audit::{AuditEvent, AuditIdentity, SYSTEM_ACTOR};
+use super::users::{check_grants, describe_grants};
+use super::{AccessState, Authentication, check_capacity};
+use crate::audit::{AuditEvent, AuditIdentity, AuditLog, SYSTEM_ACTOR};
+use crate::context::Context;
 use crate::reply::{Effect, Rejection};
 use crate::{FeatureLevel, Machine, text};
 use labkeeper_model::access::{CredentialId, Grant};
 use labkeeper_model::message::Argument;
+use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{ErrorCode, Message, Name, Timestamp, msg};
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
@@ -147,15 +149,25 @@ impl Credential {
     }
 }
 
-impl Machine {
+/// The session that a login starts.
+pub(super) struct NewSession<'a> {
+    /// The hash of the session's token.
+    pub(super) digest: Digest,
+    /// The client's address.
+    pub(super) from: &'a str,
+    /// The ended credentials that must not be evicted to make room for it.
+    pub(super) needed: &'a BTreeSet<CredentialId>,
+}
+
+impl AccessState {
     pub(super) fn create_token(
         &mut self,
-        digest: Digest,
-        label: Name,
-        user: Option<Name>,
-        grants: Vec<Grant>,
+        context: &Context,
+        needed: &BTreeSet<CredentialId>,
+        token: Credential,
         lifetime: Duration,
     ) -> ChangeResult {
+        let Credential { user, grants, .. } = &token;
         let lifetime_text = check_token_lifetime(lifetime)?;
         let lifetime_max = self.token_lifetime_max(user.as_ref());
         if let Some(name) = user.as_ref().filter(|_| lifetime > lifetime_max) {
@@ -164,10 +176,10 @@ impl Machine {
                 msg!(token_outlasts_account, name, format_lifetime(lifetime_max)),
             ));
         }
-        self.check_token_grants(user.as_ref(), &grants)?;
+        self.check_token_grants(&context.site, user.as_ref(), grants)?;
         check_capacity(
             msg!(tokens),
-            self.valid_credentials()
+            self.valid_credentials(context.time)
                 .filter(|other| !other.is_session())
                 .count(),
             TOKENS_MAX,
@@ -175,22 +187,20 @@ impl Machine {
         let permissions = if grants.is_empty() {
             msg!(permissions_of_user)
         } else {
-            describe_grants(&grants)
-        };
-        let token = Credential {
-            digest,
-            user,
-            label: Some(label),
-            grants,
-            ..Credential::default()
+            describe_grants(grants)
         };
         let detail = msg!(token_created, token.describe(), lifetime_text, permissions);
-        self.issue_credential(token, lifetime)?;
+        self.issue_credential(context, needed, token, lifetime)?;
         Ok(Some(detail))
     }
 
-    fn check_token_grants(&self, user: Option<&Name>, grants: &[Grant]) -> Result<(), Rejection> {
-        self.check_grants(grants, &[])?;
+    fn check_token_grants(
+        &self,
+        site: &SiteSpec,
+        user: Option<&Name>,
+        grants: &[Grant],
+    ) -> Result<(), Rejection> {
+        check_grants(site, grants, &[])?;
         let problem = match user {
             None => grants.is_empty().then(|| msg!(token_needs_grants)),
             Some(name) if self.user(name)?.disabled => Some(msg!(user_disabled, name)),
@@ -198,7 +208,7 @@ impl Machine {
                 let user_grants = &self.user(name)?.grants;
                 grants
                     .iter()
-                    .find(|grant| !grant.is_covered_by(user_grants, &self.site))
+                    .find(|grant| !grant.is_covered_by(user_grants, site))
                     .map(|grant| msg!(grant_exceeds_user, grant, name))
             }
         };
@@ -209,10 +219,11 @@ impl Machine {
 
     pub(super) fn log_in(
         &mut self,
+        context: &Context,
         name: &Name,
         revision: u64,
-        digest: Digest,
-        from: &str,
+        new: NewSession<'_>,
+        audit: &mut AuditLog,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Rejection> {
         if !self.user(name).is_ok_and(|user| {
@@ -220,77 +231,84 @@ impl Machine {
         }) {
             return Err(Rejection::new(ErrorCode::LoginFailed, msg!(login_failed)));
         }
-        if self.has_credential(&digest) {
+        if self.has_credential(&new.digest) {
             Ok(())
         } else {
-            self.start_session(name, digest, from, effects)
+            self.start_session(context, name, new, audit, effects)
         }
     }
 
-    /// Returns whether a credential with this hash is stored, even if it has ended. A retry of its
-    /// login must then change nothing.
-    pub fn has_credential(&self, digest: &Digest) -> bool {
-        self.access
-            .credentials
+    /// See [`Machine::has_credential`].
+    pub(crate) fn has_credential(&self, digest: &Digest) -> bool {
+        self.credentials
             .get(&CredentialId::from_digest(digest))
             .is_some_and(|stored| stored.digest == *digest)
     }
 
     pub(super) fn start_session(
         &mut self,
+        context: &Context,
         name: &Name,
-        digest: Digest,
-        from: &str,
+        new: NewSession<'_>,
+        audit: &mut AuditLog,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Rejection> {
+        let NewSession {
+            digest,
+            from,
+            needed,
+        } = new;
         let id = CredentialId::from_digest(&digest);
         let method = self.user(name)?.login_method();
         let open_sessions = self
-            .valid_credentials()
+            .valid_credentials(context.time)
             .filter(|other| other.is_session() && other.user.as_ref() == Some(name));
         let open_sessions: Vec<_> = open_sessions
             .map(|session| (session.last_used, session.id()))
             .collect();
-        self.with_audit_identity(AuditIdentity::new(name.as_str(), method, from), |machine| {
-            machine.issue_credential(
-                Credential {
-                    digest,
-                    user: Some(name.clone()),
-                    ..Credential::default()
-                },
-                SESSION_LIFETIME_MAX,
-            )?;
-            machine.write_audit(AuditEvent {
-                actor: name.as_str(),
-                action: "login",
-                target: name.as_str(),
-                detail: msg!(login_session, id),
-                reason: "",
-            });
-            Ok::<_, Rejection>(())
-        })?;
+
+        let login = context.with_identity(AuditIdentity::new(name.as_str(), method, from));
+        let session = Credential {
+            digest,
+            user: Some(name.clone()),
+            ..Credential::default()
+        };
+        self.issue_credential(&login, needed, session, SESSION_LIFETIME_MAX)?;
+        let event = AuditEvent {
+            actor: name.as_str(),
+            action: "login",
+            target: name.as_str(),
+            detail: msg!(login_session, id),
+            reason: "",
+        };
+        audit.write(&login, event);
+
         if let Some((_, least_recently_used)) = open_sessions
             .iter()
             .min()
             .filter(|_| open_sessions.len() >= SESSIONS_MAX)
         {
-            self.revoke_user_credentials(name, |session| session.id() == *least_recently_used);
-            self.mark_logged_out(*least_recently_used);
+            self.revoke_user_credentials(context, name, |session| {
+                session.id() == *least_recently_used
+            });
+            self.mark_logged_out(context.feature_level, *least_recently_used);
             effects.push(Effect::AccessChanged);
         }
         Ok(())
     }
 
-    /// Stores a new credential, and evicts the oldest ended ones beyond the limit.
+    /// Stores a new credential, and evicts the oldest ended ones beyond the limit. It keeps the
+    /// `needed` ones, which [`Machine::credentials_of_accepted_work`] finds.
     fn issue_credential(
         &mut self,
+        context: &Context,
+        needed: &BTreeSet<CredentialId>,
         credential: Credential,
         lifetime: Duration,
     ) -> Result<(), Rejection> {
         let id = credential.id();
-        let now = self.time;
-        let needed = self.credentials_of_accepted_work();
-        let credentials = &mut self.access.credentials;
+        let now = context.time;
+        let credentials = &mut self.credentials;
         if credentials.contains_key(&id) {
             return Err(Rejection::new(
                 ErrorCode::BadRequest,
@@ -306,11 +324,7 @@ impl Machine {
         for (_, evicted) in ended.iter().rev().skip(ENDED_CREDENTIALS_MAX) {
             credentials.remove(evicted);
         }
-        let from = self
-            .audit_identity
-            .as_ref()
-            .map(|identity| identity.from.clone())
-            .unwrap_or_default();
+        let from = context.caller.address().unwrap_or_default().to_owned();
         credentials.insert(
             id,
             Arc::new(Credential {
@@ -324,10 +338,129 @@ impl Machine {
         Ok(())
     }
 
+    /// Ends the caller's own session or token. Only the work of a session continues.
+    pub(super) fn log_out(&mut self, context: &Context, id: CredentialId) -> ChangeResult {
+        let change = self.revoke_credential(context, id)?;
+        self.mark_logged_out(context.feature_level, id);
+        Ok(change)
+    }
+
+    fn mark_logged_out(&mut self, level: FeatureLevel, id: CredentialId) {
+        if level >= FeatureLevel::Five
+            && let Some(credential) = self.credentials.get_mut(&id)
+            && credential.is_session()
+        {
+            Arc::make_mut(credential).logged_out = true;
+        }
+    }
+
+    pub(super) fn revoke_credential(
+        &mut self,
+        context: &Context,
+        id: CredentialId,
+    ) -> ChangeResult {
+        if !self.credentials.contains_key(&id) {
+            return Err(Rejection::new(
+                ErrorCode::UnknownToken,
+                msg!(unknown_token_id, id),
+            ));
+        }
+        let now = context.time;
+        let level = context.feature_level;
+        let credential = self
+            .credentials
+            .get_mut(&id)
+            .filter(|credential| credential.can_be_revoked(now, level));
+        Ok(credential.map(Arc::make_mut).map(|credential| {
+            credential.revoke(now);
+            msg!(revoked, credential.describe())
+        }))
+    }
+
+    /// Revokes the tokens and login sessions of a user that match `filter`. Returns how many of
+    /// them were still valid.
+    pub(super) fn revoke_user_credentials(
+        &mut self,
+        context: &Context,
+        name: &Name,
+        filter: impl Fn(&Credential) -> bool,
+    ) -> usize {
+        let mut ended = 0;
+        for credential in self.credentials.values_mut() {
+            if credential.user.as_ref() == Some(name)
+                && credential.can_be_revoked(context.time, context.feature_level)
+                && filter(credential)
+            {
+                ended += usize::from(credential.is_valid(context.time));
+                Arc::make_mut(credential).revoke(context.time);
+            }
+        }
+        ended
+    }
+
+    pub(crate) fn mark_used(&mut self, now: Timestamp, id: CredentialId) {
+        if let Some(credential) = self.valid_credential_mut(now, id) {
+            credential.last_used = now;
+        }
+    }
+
+    pub(super) fn mark_exposed(
+        &mut self,
+        context: &Context,
+        id: CredentialId,
+        from: &str,
+        audit: &mut AuditLog,
+    ) {
+        let Some(credential) = self
+            .valid_credential_mut(context.time, id)
+            .filter(|credential| !credential.exposed)
+        else {
+            return;
+        };
+        credential.exposed = true;
+        let detail = msg!(credential_exposed, credential.describe(), from);
+        let event = AuditEvent {
+            actor: SYSTEM_ACTOR,
+            action: "token",
+            target: &id.to_string(),
+            detail,
+            reason: "",
+        };
+        audit.write(context, event);
+    }
+
+    pub(super) fn valid_credentials(
+        &self,
+        now: Timestamp,
+    ) -> impl Iterator<Item = &Arc<Credential>> {
+        self.credentials
+            .values()
+            .filter(move |credential| credential.is_valid(now))
+    }
+
+    pub(super) fn valid_credential_mut(
+        &mut self,
+        now: Timestamp,
+        id: CredentialId,
+    ) -> Option<&mut Credential> {
+        self.credentials
+            .get_mut(&id)
+            .filter(|credential| credential.is_valid(now))
+            .map(Arc::make_mut)
+    }
+}
+
+impl Machine {
+    /// Returns whether a credential with this hash is stored, even if it has ended. A retry of its
+    /// login must then change nothing.
+    pub fn has_credential(&self, digest: &Digest) -> bool {
+        self.access.has_credential(digest)
+    }
+
     /// Returns the credentials under which queued runs and restores will be authorized. They are not
     /// evicted, because a queue can outlast a thousand logins. The limits of runs and restores bound
     /// their number.
-    fn credentials_of_accepted_work(&self) -> BTreeSet<CredentialId> {
+    pub(super) fn credentials_of_accepted_work(&self) -> BTreeSet<CredentialId> {
         if self.feature_level < FeatureLevel::Five {
             return BTreeSet::new();
         }
@@ -348,102 +481,6 @@ impl Machine {
                 Authentication::Local(_) | Authentication::Program(_) => None,
             })
             .collect()
-    }
-
-    /// Ends the caller's own session or token. Only the work of a session continues.
-    pub(super) fn log_out(&mut self, id: CredentialId) -> ChangeResult {
-        let change = self.revoke_credential(id)?;
-        self.mark_logged_out(id);
-        Ok(change)
-    }
-
-    fn mark_logged_out(&mut self, id: CredentialId) {
-        if self.feature_level >= FeatureLevel::Five
-            && let Some(credential) = self.access.credentials.get_mut(&id)
-            && credential.is_session()
-        {
-            Arc::make_mut(credential).logged_out = true;
-        }
-    }
-
-    pub(super) fn revoke_credential(&mut self, id: CredentialId) -> ChangeResult {
-        if !self.access.credentials.contains_key(&id) {
-            return Err(Rejection::new(
-                ErrorCode::UnknownToken,
-                msg!(unknown_token_id, id),
-            ));
-        }
-        let now = self.time;
-        let level = self.feature_level;
-        let credential = self
-            .access
-            .credentials
-            .get_mut(&id)
-            .filter(|credential| credential.can_be_revoked(now, level));
-        Ok(credential.map(Arc::make_mut).map(|credential| {
-            credential.revoke(now);
-            msg!(revoked, credential.describe())
-        }))
-    }
-
-    /// Revokes the tokens and login sessions of a user that match `filter`. Returns how many of
-    /// them were still valid.
-    pub(super) fn revoke_user_credentials(
-        &mut self,
-        name: &Name,
-        filter: impl Fn(&Credential) -> bool,
-    ) -> usize {
-        let mut ended = 0;
-        for credential in self.access.credentials.values_mut() {
-            if credential.user.as_ref() == Some(name)
-                && credential.can_be_revoked(self.time, self.feature_level)
-                && filter(credential)
-            {
-                ended += usize::from(credential.is_valid(self.time));
-                Arc::make_mut(credential).revoke(self.time);
-            }
-        }
-        ended
-    }
-
-    pub(crate) fn mark_used(&mut self, id: CredentialId) {
-        let now = self.time;
-        if let Some(credential) = self.valid_credential_mut(id) {
-            credential.last_used = now;
-        }
-    }
-
-    pub(super) fn mark_exposed(&mut self, id: CredentialId, from: &str) {
-        let Some(credential) = self
-            .valid_credential_mut(id)
-            .filter(|credential| !credential.exposed)
-        else {
-            return;
-        };
-        credential.exposed = true;
-        let detail = msg!(credential_exposed, credential.describe(), from);
-        self.write_audit(AuditEvent {
-            actor: SYSTEM_ACTOR,
-            action: "token",
-            target: &id.to_string(),
-            detail,
-            reason: "",
-        });
-    }
-
-    pub(super) fn valid_credentials(&self) -> impl Iterator<Item = &Arc<Credential>> {
-        self.access
-            .credentials
-            .values()
-            .filter(|credential| credential.is_valid(self.time))
-    }
-
-    pub(super) fn valid_credential_mut(&mut self, id: CredentialId) -> Option<&mut Credential> {
-        self.access
-            .credentials
-            .get_mut(&id)
-            .filter(|credential| credential.is_valid(self.time))
-            .map(Arc::make_mut)
     }
 }
 

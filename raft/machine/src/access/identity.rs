@@ -1,10 +1,12 @@
-//! Resolves a token to a name and its permissions. `now` is the node's estimate of the site time.
-//! It is used only if it is later than the time in the state.
+//! Resolves a token to a name and its permissions. In the methods of `Machine`, `now` is the node's
+//! estimate of the site time. It is used only if it is later than the time in the state.
 
-use super::caller_kind::PROGRAM_PREFIX;
-use super::{CallerKind, Credential, Digest, ProgramIdentity, User};
+use super::caller::PROGRAM_PREFIX;
+use super::{AccessState, CallerKind, Credential, Digest, ProgramIdentity, User};
 use crate::Machine;
+use crate::context::Context;
 use crate::reply::Rejection;
+use crate::run_records::RunRecords;
 use labkeeper_model::access::{AccessTarget, CredentialId, Grant, Permission, Role, allows};
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{ErrorCode, Message, Name, Timestamp, joined, msg};
@@ -140,37 +142,35 @@ impl<'a> Identity<'a> {
     }
 }
 
-impl Machine {
-    /// Authenticates a token by its hash.
-    ///
-    /// # Errors
-    /// Fails if the token is unknown, revoked or expired.
-    pub fn authenticate(
+impl AccessState {
+    /// See [`Machine::authenticate`].
+    pub(crate) fn authenticate(
         &self,
         digest: &Digest,
         now: Timestamp,
     ) -> Result<Authentication, Rejection> {
         let id = CredentialId::from_digest(digest);
-        let stored = self.access.credentials.get(&id);
+        let stored = self.credentials.get(&id);
         let Some(credential) = stored.filter(|stored| stored.digest == *digest) else {
             return self.authenticate_program(digest).ok_or_else(unknown_token);
         };
 
-        check_valid(credential, now.max(self.time))?;
+        check_valid(credential, now)?;
         Ok(Authentication::Credential(id))
     }
 
     /// Counts the users, login sessions and tokens that can create a join code.
-    pub(super) fn count_admins(&self) -> usize {
+    pub(super) fn count_admins(&self, context: &Context) -> usize {
         let users = self
-            .access
             .users
             .values()
             .filter(|user| !user.disabled && user.grants.contains(&Role::Admin.into()));
-        let identities = self.valid_credentials().filter_map(|credential| {
-            self.identify(&Authentication::Credential(credential.id()), self.time)
-                .ok()
-        });
+        let identities = self
+            .valid_credentials(context.time)
+            .filter_map(|credential| {
+                self.identify_credential(&context.site, credential.id(), context.time)
+                    .ok()
+            });
         users.count().saturating_add(
             identities
                 .filter(|identity| identity.has_permission(Permission::Admin, &AccessTarget::Site))
@@ -178,40 +178,46 @@ impl Machine {
         )
     }
 
-    /// Returns the identity of an authenticated caller.
-    ///
-    /// # Errors
-    /// Fails if the credential is unknown, revoked or expired.
-    pub fn identify(
-        &self,
+    /// See [`Machine::identify`].
+    pub(crate) fn identify<'a>(
+        &'a self,
+        site: &'a SiteSpec,
+        run_records: &RunRecords,
         authentication: &Authentication,
         now: Timestamp,
-    ) -> Result<Identity<'_>, Rejection> {
-        let site = &*self.site;
-        let credential = match authentication {
-            Authentication::Local(local_user) => {
-                return Ok(Identity {
-                    name: format!("local:{local_user}"),
-                    kind: CallerKind::Person,
-                    user: None,
-                    credential: None,
-                    program: None,
-                    site,
-                });
+    ) -> Result<Identity<'a>, Rejection> {
+        match authentication {
+            Authentication::Local(local_user) => Ok(Identity {
+                name: format!("local:{local_user}"),
+                kind: CallerKind::Person,
+                user: None,
+                credential: None,
+                program: None,
+                site,
+            }),
+            Authentication::Program(device) => {
+                self.identify_program(site, run_records, device, now)
             }
-            Authentication::Program(device) => return self.identify_program(device, now),
-            Authentication::Credential(id) => {
-                self.access.credentials.get(id).ok_or_else(unknown_token)?
-            }
-        };
-        check_valid(credential, now.max(self.time))?;
-        self.credential_identity(credential)
+            Authentication::Credential(id) => self.identify_credential(site, *id, now),
+        }
+    }
+
+    pub(super) fn identify_credential<'a>(
+        &'a self,
+        site: &'a SiteSpec,
+        id: CredentialId,
+        now: Timestamp,
+    ) -> Result<Identity<'a>, Rejection> {
+        let credential = self.credentials.get(&id).ok_or_else(unknown_token)?;
+        check_valid(credential, now)?;
+        self.credential_identity(site, credential)
     }
 
     /// Returns the identity that a credential stands for, without checking that the credential is
     /// still valid.
-    pub(crate) fn credential_identity<'a>(
+    fn credential_identity<'a>(
         &'a self,
+        site: &'a SiteSpec,
         credential: &'a Credential,
     ) -> Result<Identity<'a>, Rejection> {
         let (name, user) = match (&credential.user, &credential.label) {
@@ -231,8 +237,65 @@ impl Machine {
             user,
             credential: Some(credential),
             program: None,
-            site: &self.site,
+            site,
         })
+    }
+
+    /// Identifies the user who started a restore or queued a run. A login session still counts after
+    /// its expiry or its logout, because the work can take all night. A revoked session or token, an
+    /// expired token and a disabled user do not count.
+    pub(crate) fn identify_starter<'a>(
+        &'a self,
+        site: &'a SiteSpec,
+        now: Timestamp,
+        run_records: &RunRecords,
+        authentication: &Authentication,
+    ) -> Result<Identity<'a>, Rejection> {
+        if let Authentication::Credential(id) = authentication
+            && let Some(session) = self
+                .credentials
+                .get(id)
+                .filter(|stored| stored.authorizes_accepted_work())
+            && let Ok(identity) = self.credential_identity(site, session)
+            && identity
+                .user
+                .is_some_and(|user| !user.disabled && user.created <= session.created)
+        {
+            return Ok(identity);
+        }
+
+        self.identify(site, run_records, authentication, now)
+    }
+}
+
+impl Machine {
+    /// Authenticates a token by its hash.
+    ///
+    /// # Errors
+    /// Fails if the token is unknown, revoked or expired.
+    pub fn authenticate(
+        &self,
+        digest: &Digest,
+        now: Timestamp,
+    ) -> Result<Authentication, Rejection> {
+        self.access.authenticate(digest, now.max(self.time))
+    }
+
+    /// Returns the identity of an authenticated caller.
+    ///
+    /// # Errors
+    /// Fails if the credential is unknown, revoked or expired.
+    pub fn identify(
+        &self,
+        authentication: &Authentication,
+        now: Timestamp,
+    ) -> Result<Identity<'_>, Rejection> {
+        self.access.identify(
+            &self.site,
+            &self.run_records,
+            authentication,
+            now.max(self.time),
+        )
     }
 }
 

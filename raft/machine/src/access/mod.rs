@@ -14,7 +14,7 @@
 
 mod approval;
 mod authorize;
-mod caller_kind;
+mod caller;
 mod credentials;
 mod identity;
 mod oidc;
@@ -23,12 +23,13 @@ mod presets;
 mod programs;
 mod refusals;
 mod secrets;
+mod time_correction;
 mod users;
 mod warnings;
 
 pub use approval::APPROVAL_CODE_LEN;
-pub use caller_kind::CallerKind;
-pub(crate) use caller_kind::PROGRAM_PREFIX;
+pub use caller::CallerKind;
+pub(crate) use caller::{Caller, PROGRAM_PREFIX};
 pub use credentials::{
     Credential, Digest, ENDED_CREDENTIALS_MAX, SESSION_IDLE_TIMEOUT, SESSION_LIFETIME_MAX,
     SESSIONS_MAX, TOKEN_LIFETIME_DEFAULT, TOKEN_LIFETIME_MAX, TOKENS_MAX, digest,
@@ -45,6 +46,7 @@ pub use users::{USERS_MAX, User};
 
 use crate::Machine;
 use crate::reply::{Effect, Rejection, Reply};
+use credentials::NewSession;
 use labkeeper_model::access::{CredentialId, Grant};
 use labkeeper_model::{ErrorCode, Message, Name, NodeId, SessionId, Timestamp, msg};
 use std::collections::{BTreeMap, BTreeSet};
@@ -156,20 +158,57 @@ impl Machine {
         command: AccessCommand,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
+        let context = self.context();
         match command {
             AccessCommand::Login {
                 user,
                 revision,
                 digest,
                 from,
-            } => self.log_in(&user, revision, digest, &from, effects)?,
-            AccessCommand::OidcLogin(login) => self.log_in_with_oidc(*login, effects)?,
-            AccessCommand::ApprovedLogin { code, digest, from } => {
-                self.log_in_with_approval(&code, digest, &from, effects)?
+            } => {
+                let needed = self.credentials_of_accepted_work();
+                let new = NewSession {
+                    digest,
+                    from: &from,
+                    needed: &needed,
+                };
+                self.access
+                    .log_in(&context, &user, revision, new, &mut self.audit, effects)?;
             }
-            AccessCommand::ReportUsed { ids } => ids.into_iter().for_each(|id| self.mark_used(id)),
-            AccessCommand::ReportExposed { id, from } => self.mark_exposed(id, &from),
-            AccessCommand::ReportRefused(refused) => self.count_refusal(&refused),
+            AccessCommand::OidcLogin(login) => {
+                let needed = self.credentials_of_accepted_work();
+                self.access.log_in_with_oidc(
+                    &context,
+                    &needed,
+                    &mut self.keys,
+                    *login,
+                    &mut self.audit,
+                    effects,
+                )?;
+            }
+            AccessCommand::ApprovedLogin { code, digest, from } => {
+                let needed = self.credentials_of_accepted_work();
+                let new = NewSession {
+                    digest,
+                    from: &from,
+                    needed: &needed,
+                };
+                self.access
+                    .log_in_with_approval(&context, &code, new, &mut self.audit, effects)?;
+            }
+            AccessCommand::ReportUsed { ids } => {
+                for id in ids {
+                    self.access.mark_used(self.time, id);
+                }
+            }
+            AccessCommand::ReportExposed { id, from } => {
+                self.access
+                    .mark_exposed(&context, id, &from, &mut self.audit)
+            }
+            AccessCommand::ReportRefused(refused) => {
+                self.access
+                    .count_refusal(&context, &refused, &mut self.audit)
+            }
             AccessCommand::ReportListener {
                 node,
                 beyond_loopback,
@@ -179,14 +218,18 @@ impl Machine {
                 credential,
                 session,
             } => self.issue_program_credential(device, credential, session, effects)?,
-            AccessCommand::ReportTokenFile { node, token } => self.set_token_file(node, token),
+            AccessCommand::ReportTokenFile { node, token } => {
+                self.access
+                    .set_token_file(&context, &self.nodes, node, token, &mut self.audit)
+            }
         }
         Ok(Reply::Done)
     }
 
     /// Fires the access timers that are due at the site time.
     pub(crate) fn fire_access_timers(&mut self, effects: &mut Vec<Effect>) {
-        self.summarize_refusals();
+        self.access
+            .summarize_refusals(&self.context(), &mut self.audit);
         if self
             .access
             .next_token_warning

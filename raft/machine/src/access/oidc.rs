@@ -8,14 +8,18 @@
 //! the groups of the last login and the current grants of those groups. This module sees no token
 //! and no client secret.
 
+use super::credentials::NewSession;
 use super::operation::ChangeResult;
-use super::users::describe_grants;
-use super::{Digest, TOKEN_LIFETIME_MAX, USERS_MAX, User, check_capacity};
+use super::users::{check_grants, describe_grants};
+use super::{AccessState, Digest, TOKEN_LIFETIME_MAX, USERS_MAX, User, check_capacity};
 use crate::Machine;
-use crate::audit::{AuditEvent, SYSTEM_ACTOR};
+use crate::audit::{AuditEvent, AuditLog, SYSTEM_ACTOR};
+use crate::cluster::keys::KeyState;
+use crate::context::Context;
 use crate::reply::{Effect, Rejection};
 use crate::text::check_len;
-use labkeeper_model::access::Grant;
+use labkeeper_model::access::{CredentialId, Grant};
+use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{ErrorCode, Message, Name, joined, msg};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -82,9 +86,9 @@ pub struct OidcLogin {
     pub from: String,
 }
 
-impl Machine {
-    /// Returns the name of the user who stands for an account.
-    pub fn oidc_user(&self, issuer: &str, subject: &str) -> Option<&Name> {
+impl AccessState {
+    /// See [`Machine::oidc_user`].
+    pub(crate) fn oidc_user(&self, issuer: &str, subject: &str) -> Option<&Name> {
         let is_account = |user: &User| {
             user.source == issuer
                 && user
@@ -92,20 +96,18 @@ impl Machine {
                     .as_ref()
                     .is_some_and(|account| account.subject == subject)
         };
-        self.access
-            .users
+        self.users
             .iter()
             .find(|(_, user)| is_account(user))
             .map(|(name, _)| name)
     }
 
-    /// Returns the longest lifetime of a token that this user owns.
-    pub fn token_lifetime_max(&self, user: Option<&Name>) -> Duration {
+    /// See [`Machine::token_lifetime_max`].
+    pub(crate) fn token_lifetime_max(&self, user: Option<&Name>) -> Duration {
         let is_oidc_user = user
-            .and_then(|name| self.access.users.get(name))
+            .and_then(|name| self.users.get(name))
             .is_some_and(|user| user.oidc.is_some());
-        self.access
-            .oidc_provider
+        self.oidc_provider
             .as_ref()
             .filter(|_| is_oidc_user)
             .map_or(TOKEN_LIFETIME_MAX, |provider| provider.token_lifetime_max)
@@ -113,9 +115,10 @@ impl Machine {
 
     pub(super) fn set_oidc_provider(
         &mut self,
+        context: &Context,
         provider: Option<Arc<OidcProvider>>,
     ) -> ChangeResult {
-        if provider == self.access.oidc_provider {
+        if provider == self.oidc_provider {
             return Ok(None);
         }
         let mut detail = match &provider {
@@ -130,7 +133,7 @@ impl Machine {
             }
             self.forget_outdated_group_sources(new);
         } else {
-            self.access.oidc_groups.clear();
+            self.oidc_groups.clear();
         }
         let is_of_other_issuer = |user: &User| {
             user.oidc.is_some()
@@ -139,16 +142,15 @@ impl Machine {
                     .is_none_or(|new| new.issuer != user.source)
         };
         let former: Vec<Name> = self
-            .access
             .users
             .iter()
             .filter(|(_, user)| is_of_other_issuer(user))
             .map(|(name, _)| name.clone())
             .collect();
         for name in &former {
-            self.revoke_user_credentials(name, |_| true);
+            self.revoke_user_credentials(context, name, |_| true);
         }
-        self.access.oidc_provider = provider;
+        self.oidc_provider = provider;
         self.update_oidc_grants();
         Ok(Some(detail))
     }
@@ -158,7 +160,7 @@ impl Machine {
     fn move_oidc_users(&mut self, former: &str, issuer: &str) -> Result<(), Rejection> {
         check_text("moved_from", former)?;
 
-        for (name, user) in &self.access.users {
+        for (name, user) in &self.users {
             let Some(account) = &user.oidc else { continue };
             if user.source != former {
                 continue;
@@ -171,7 +173,7 @@ impl Machine {
             }
         }
 
-        for user in self.access.users.values_mut() {
+        for user in self.users.values_mut() {
             if user.oidc.is_some() && user.source == former {
                 Arc::make_mut(user).source = issuer.to_owned();
             }
@@ -181,7 +183,7 @@ impl Machine {
 
     /// With another client, scope or claim, the provider may list the groups in another place.
     fn forget_outdated_group_sources(&mut self, new: &OidcProvider) {
-        let is_same_request = self.access.oidc_provider.as_ref().is_some_and(|old| {
+        let is_same_request = self.oidc_provider.as_ref().is_some_and(|old| {
             old.client_id == new.client_id
                 && old.scopes == new.scopes
                 && old.groups_claim == new.groups_claim
@@ -190,22 +192,22 @@ impl Machine {
             return;
         }
 
-        for user in self.access.users.values_mut() {
+        for user in self.users.values_mut() {
             if let Some(account) = &mut Arc::make_mut(user).oidc {
                 account.group_source = None;
             }
         }
     }
 
-    pub(super) fn set_oidc_group(&mut self, group: String, grants: Vec<Grant>) -> ChangeResult {
+    pub(super) fn set_oidc_group(
+        &mut self,
+        site: &SiteSpec,
+        group: String,
+        grants: Vec<Grant>,
+    ) -> ChangeResult {
         self.oidc_provider()?;
         check_text("group", &group)?;
-        let before = self
-            .access
-            .oidc_groups
-            .get(&group)
-            .cloned()
-            .unwrap_or_default();
+        let before = self.oidc_groups.get(&group).cloned().unwrap_or_default();
         if before.is_empty() && grants.is_empty() {
             return Err(Rejection::new(
                 ErrorCode::BadRequest,
@@ -215,13 +217,9 @@ impl Machine {
         if before == grants {
             return Ok(None);
         }
-        self.check_grants(&grants, &before)?;
+        check_grants(site, &grants, &before)?;
         if before.is_empty() {
-            check_capacity(
-                msg!(oidc_groups),
-                self.access.oidc_groups.len(),
-                OIDC_GROUPS_MAX,
-            )?;
+            check_capacity(msg!(oidc_groups), self.oidc_groups.len(), OIDC_GROUPS_MAX)?;
         }
         let detail = msg!(
             oidc_group_changed,
@@ -230,9 +228,9 @@ impl Machine {
             describe_grants(&grants)
         );
         if grants.is_empty() {
-            self.access.oidc_groups.remove(&group);
+            self.oidc_groups.remove(&group);
         } else {
-            self.access.oidc_groups.insert(group, grants);
+            self.oidc_groups.insert(group, grants);
         }
         self.update_oidc_grants();
         Ok(Some(detail))
@@ -242,7 +240,11 @@ impl Machine {
     /// without a session, because it must store that the user has lost all permissions.
     pub(super) fn log_in_with_oidc(
         &mut self,
+        context: &Context,
+        needed: &BTreeSet<CredentialId>,
+        keys: &mut KeyState,
         login: OidcLogin,
+        audit: &mut AuditLog,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Rejection> {
         let OidcLogin {
@@ -263,7 +265,6 @@ impl Machine {
         }
         check_text("sub", &account.subject)?;
         account.groups = self
-            .access
             .oidc_groups
             .keys()
             .filter(|group| account.groups.contains(group))
@@ -281,13 +282,13 @@ impl Machine {
             Some(known) => known.clone(),
             None if has_grants => {
                 let name = self.unused_user_name(&name)?;
-                self.make_room_for_oidc_user()?;
+                self.make_room_for_oidc_user(context, audit)?;
                 name
             }
             None => return Ok(()),
         };
-        let admins_before = self.count_admins();
-        let before = self.access.users.get(&name).cloned();
+        let admins_before = self.count_admins(context);
+        let before = self.users.get(&name).cloned();
         let detail = match &before {
             None => Some(msg!(
                 oidc_user_added,
@@ -303,30 +304,36 @@ impl Machine {
                 )
             }),
         };
-        let created = before.map_or(self.time, |user| user.created);
+        let created = before.map_or(context.time, |user| user.created);
         let user = User {
             grants,
             password: None,
-            revision: self.applied,
+            revision: context.applied,
             disabled: false,
             source: issuer,
             created,
             oidc: Some(account),
         };
-        self.access.users.insert(name.clone(), Arc::new(user));
+        self.users.insert(name.clone(), Arc::new(user));
         if let Some(detail) = detail {
-            self.write_audit(AuditEvent {
+            let event = AuditEvent {
                 actor: SYSTEM_ACTOR,
                 action: "person",
                 target: name.as_str(),
                 detail,
                 reason: "",
-            });
-            self.drop_join_codes_if_fewer_admins(admins_before);
+            };
+            audit.write(context, event);
+            self.drop_join_codes_if_fewer_admins(context, keys, admins_before);
             effects.push(Effect::AccessChanged);
         }
         if has_grants {
-            self.start_session(&name, digest, &from, effects)
+            let new = NewSession {
+                digest,
+                from: &from,
+                needed,
+            };
+            self.start_session(context, &name, new, audit, effects)
         } else {
             Ok(())
         }
@@ -346,8 +353,7 @@ impl Machine {
     }
 
     pub(super) fn oidc_provider(&self) -> Result<&OidcProvider, Rejection> {
-        self.access
-            .oidc_provider
+        self.oidc_provider
             .as_deref()
             .ok_or_else(|| Rejection::new(ErrorCode::NoOidcProvider, msg!(no_oidc_provider)))
     }
@@ -355,18 +361,17 @@ impl Machine {
     fn grants_of_groups(&self, groups: &[String]) -> Vec<Grant> {
         let grants: BTreeSet<&Grant> = groups
             .iter()
-            .filter_map(|group| self.access.oidc_groups.get(group))
+            .filter_map(|group| self.oidc_groups.get(group))
             .flatten()
             .collect();
         grants.into_iter().cloned().collect()
     }
 
     fn update_oidc_grants(&mut self) {
-        let mut users = std::mem::take(&mut self.access.users);
+        let mut users = std::mem::take(&mut self.users);
         for user in users.values_mut() {
             let Some(account) = &user.oidc else { continue };
             let is_current = self
-                .access
                 .oidc_provider
                 .as_ref()
                 .is_some_and(|provider| provider.issuer == user.source);
@@ -379,14 +384,13 @@ impl Machine {
                 Arc::make_mut(user).grants = grants;
             }
         }
-        self.access.users = users;
+        self.users = users;
     }
 
     /// Returns `wanted`, or else `wanted-2`, `wanted-3` and so on. Names that differ only in case
     /// count as equal, because readers of the audit log would confuse them.
     fn unused_user_name(&self, wanted: &Name) -> Result<Name, Rejection> {
         let taken: BTreeSet<String> = self
-            .access
             .users
             .keys()
             .map(Name::as_str)
@@ -405,33 +409,49 @@ impl Machine {
     /// At the limit, removes the provider's user whose last login is the oldest. It keeps users
     /// with a valid session or token. It also keeps disabled users, who could otherwise log in as
     /// new ones.
-    fn make_room_for_oidc_user(&mut self) -> Result<(), Rejection> {
-        let Err(no_room) = check_capacity(msg!(users), self.access.users.len(), OIDC_USERS_MAX)
-        else {
+    fn make_room_for_oidc_user(
+        &mut self,
+        context: &Context,
+        audit: &mut AuditLog,
+    ) -> Result<(), Rejection> {
+        let Err(no_room) = check_capacity(msg!(users), self.users.len(), OIDC_USERS_MAX) else {
             return Ok(());
         };
         let active: BTreeSet<&Name> = self
-            .valid_credentials()
+            .valid_credentials(context.time)
             .filter_map(|credential| credential.user.as_ref())
             .collect();
-        let idle =
-            self.access.users.iter().filter(|(name, user)| {
-                user.oidc.is_some() && !user.disabled && !active.contains(name)
-            });
+        let idle = self
+            .users
+            .iter()
+            .filter(|(name, user)| user.oidc.is_some() && !user.disabled && !active.contains(name));
         let oldest = idle
             .min_by_key(|(_, user)| user.revision)
             .map(|(name, _)| name.clone())
             .ok_or(no_room)?;
-        self.remove_user(&oldest)?;
+        self.remove_user(context, &oldest)?;
         let detail = msg!(oidc_user_evicted);
-        self.write_audit(AuditEvent {
+        let event = AuditEvent {
             actor: SYSTEM_ACTOR,
             action: "person",
             target: oldest.as_str(),
             detail,
             reason: "",
-        });
+        };
+        audit.write(context, event);
         Ok(())
+    }
+}
+
+impl Machine {
+    /// Returns the name of the user who stands for an account.
+    pub fn oidc_user(&self, issuer: &str, subject: &str) -> Option<&Name> {
+        self.access.oidc_user(issuer, subject)
+    }
+
+    /// Returns the longest lifetime of a token that this user owns.
+    pub fn token_lifetime_max(&self, user: Option<&Name>) -> Duration {
+        self.access.token_lifetime_max(user)
     }
 }
 

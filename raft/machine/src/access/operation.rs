@@ -2,13 +2,16 @@
 //! changes something is audited. Users, tokens and secrets can be set up, and authentication turned
 //! on, only after the nodes authenticate each other.
 
-use super::{Digest, OidcProvider};
+use super::{AccessState, Credential, Digest, OidcProvider};
 use crate::audit::{AuditEvent, TARGET_LEN_MAX};
+use crate::cluster::keys::KeyState;
+use crate::context::Context;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len, truncate};
 use crate::{Machine, RequestOrigin};
 use labkeeper_model::access::{CredentialId, Grant};
 use labkeeper_model::{ErrorCode, Message, Name, msg};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -107,6 +110,81 @@ impl AccessOp {
 /// already as requested.
 pub(super) type ChangeResult = Result<Option<Message>, Rejection>;
 
+impl AccessState {
+    fn apply(
+        &mut self,
+        context: &Context,
+        needed: &BTreeSet<CredentialId>,
+        op: AccessOp,
+        origin: &RequestOrigin,
+    ) -> ChangeResult {
+        let RequestOrigin { actor, reason, .. } = origin;
+        match op {
+            AccessOp::DisableAuth if reason.trim().is_empty() => Err(Rejection::new(
+                ErrorCode::ReasonNeeded,
+                msg!(opening_needs_reason),
+            )),
+            AccessOp::DisableAuth => {
+                Ok(std::mem::replace(&mut self.auth_required, false).then(|| msg!(site_opened)))
+            }
+            AccessOp::EnableAuth => {
+                Ok((!std::mem::replace(&mut self.auth_required, true)).then(|| msg!(site_closed)))
+            }
+            AccessOp::AddUser {
+                name,
+                grants,
+                password,
+            } => self.add_user(context, name, grants, password),
+            AccessOp::SetGrants { name, grants } => self.set_grants(&context.site, &name, grants),
+            AccessOp::SetPassword { name, password } => self.set_password(context, &name, password),
+            AccessOp::SetDisabled { name, disabled } => self.set_disabled(context, &name, disabled),
+            AccessOp::RemoveUser { name } => self.remove_user(context, &name),
+            AccessOp::CreateToken {
+                digest,
+                label,
+                user,
+                grants,
+                lifetime,
+            } => {
+                let token = Credential {
+                    digest,
+                    user,
+                    label: Some(label),
+                    grants,
+                    ..Credential::default()
+                };
+                self.create_token(context, needed, token, lifetime)
+            }
+            AccessOp::Revoke { id } if context.caller.credential() == Some(id) => {
+                self.log_out(context, id)
+            }
+            AccessOp::Revoke { id } => self.revoke_credential(context, id),
+            AccessOp::SetSecret { name, encrypted } => {
+                self.set_secret(context.time, name, encrypted, actor)
+            }
+            AccessOp::RemoveSecret { name } => self.remove_secret(context, &name),
+            AccessOp::SetOidcProvider { provider } => self.set_oidc_provider(context, provider),
+            AccessOp::SetOidcGroup { group, grants } => {
+                self.set_oidc_group(&context.site, group, grants)
+            }
+            AccessOp::ApproveLogin { code } => self.approve_login(context, code),
+        }
+    }
+
+    /// A join code does not record who created it, and it gives access to all keys. So the unused
+    /// codes are dropped whenever an admin or an admin credential goes away.
+    pub(super) fn drop_join_codes_if_fewer_admins(
+        &self,
+        context: &Context,
+        keys: &mut KeyState,
+        admins_before: usize,
+    ) {
+        if self.count_admins(context) < admins_before {
+            keys.invites.retain(|invite| invite.used_by.is_some());
+        }
+    }
+}
+
 impl Machine {
     pub(crate) fn access_op(
         &mut self,
@@ -130,50 +208,16 @@ impl Machine {
                 msg!(secure_site_first),
             ));
         }
+        let context = self.context();
         let (action, target, _) = op.audit_fields();
-        let caller_credential = self
-            .audit_identity
-            .as_ref()
-            .and_then(|identity| identity.credential);
+        let caller_credential = self.caller.credential();
         let is_logout = matches!(op, AccessOp::Revoke { id } if Some(id) == caller_credential);
-        let admins_before =
-            (!is_logout && !self.keys.invites.is_empty()).then(|| self.count_admins());
-        let change = match op {
-            AccessOp::DisableAuth if reason.trim().is_empty() => Err(Rejection::new(
-                ErrorCode::ReasonNeeded,
-                msg!(opening_needs_reason),
-            )),
-            AccessOp::DisableAuth => {
-                Ok(std::mem::replace(&mut self.access.auth_required, false)
-                    .then(|| msg!(site_opened)))
-            }
-            AccessOp::EnableAuth => Ok((!std::mem::replace(&mut self.access.auth_required, true))
-                .then(|| msg!(site_closed))),
-            AccessOp::AddUser {
-                name,
-                grants,
-                password,
-            } => self.add_user(name, grants, password),
-            AccessOp::SetGrants { name, grants } => self.set_grants(&name, grants),
-            AccessOp::SetPassword { name, password } => self.set_password(&name, password),
-            AccessOp::SetDisabled { name, disabled } => self.set_disabled(&name, disabled),
-            AccessOp::RemoveUser { name } => self.remove_user(&name),
-            AccessOp::CreateToken {
-                digest,
-                label,
-                user,
-                grants,
-                lifetime,
-            } => self.create_token(digest, label, user, grants, lifetime),
-            AccessOp::Revoke { id } if is_logout => self.log_out(id),
-            AccessOp::Revoke { id } => self.revoke_credential(id),
-            AccessOp::SetSecret { name, encrypted } => self.set_secret(name, encrypted, actor),
-            AccessOp::RemoveSecret { name } => self.remove_secret(&name),
-            AccessOp::SetOidcProvider { provider } => self.set_oidc_provider(provider),
-            AccessOp::SetOidcGroup { group, grants } => self.set_oidc_group(group, grants),
-            AccessOp::ApproveLogin { code } => self.approve_login(code),
-        };
-        if let Some(detail) = change? {
+        let admins_before = (!is_logout && !self.keys.invites.is_empty())
+            .then(|| self.access.count_admins(&context));
+
+        let needed = self.credentials_of_accepted_work();
+        let change = self.access.apply(&context, &needed, op, origin)?;
+        if let Some(detail) = change {
             self.write_audit(AuditEvent {
                 actor,
                 action,
@@ -182,21 +226,14 @@ impl Machine {
                 reason,
             });
             if let Some(before) = admins_before {
-                self.drop_join_codes_if_fewer_admins(before);
+                self.access
+                    .drop_join_codes_if_fewer_admins(&context, &mut self.keys, before);
             }
             effects.push(Effect::AccessChanged);
             self.update_token_alarms(effects);
             self.update_exposure_alarm(effects);
         }
         Ok(Reply::Done)
-    }
-
-    /// A join code does not record who created it, and it gives access to all keys. So the unused
-    /// codes are dropped whenever an admin or an admin credential goes away.
-    pub(super) fn drop_join_codes_if_fewer_admins(&mut self, admins_before: usize) {
-        if self.count_admins() < admins_before {
-            self.keys.invites.retain(|invite| invite.used_by.is_some());
-        }
     }
 
     /// Writes an audit entry for a permitted call that does not go through the log.

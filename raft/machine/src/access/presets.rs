@@ -9,6 +9,7 @@ use crate::Machine;
 use crate::documents::{Content, DocumentChange, DocumentKind};
 use crate::reply::Rejection;
 use labkeeper_model::access::{AccessTarget, Permission};
+use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{Name, Scope, TagPath, msg};
 
 /// Returns the tag and the line of each row.
@@ -39,8 +40,12 @@ impl Machine {
             return Ok(());
         }
         let renames = self.site.renames();
-        let target =
-            |tag: &TagPath| self.row_target(renames.get(tag).map_or(tag, |rename| &rename.tag));
+        let target = |tag: &TagPath| {
+            row_target(
+                &self.site,
+                renames.get(tag).map_or(tag, |rename| &rename.tag),
+            )
+        };
         let mut old = rows(
             self.documents
                 .current(change.kind, &change.name)
@@ -67,20 +72,19 @@ impl Machine {
                 )
             })
     }
+}
 
-    /// Returns a row's device. If the segment has no such device, returns the segment, so that its
-    /// operators can remove the row.
-    fn row_target(&self, tag: &TagPath) -> AccessTarget {
-        let has_device = self
-            .site
-            .devices
-            .get(tag.device())
-            .is_some_and(|device| device.segment.as_str() == tag.segment());
-        let scope = if has_device {
-            Name::new(tag.device()).map(Scope::Device)
-        } else {
-            Name::new(tag.segment()).map(Scope::Segment)
-        };
-        scope.map_or(AccessTarget::Site, AccessTarget::Scope)
-    }
+/// Returns a row's device. If the segment has no such device, returns the segment, so that its
+/// operators can remove the row.
+fn row_target(site: &SiteSpec, tag: &TagPath) -> AccessTarget {
+    let has_device = site
+        .devices
+        .get(tag.device())
+        .is_some_and(|device| device.segment.as_str() == tag.segment());
+    let scope = if has_device {
+        Name::new(tag.device()).map(Scope::Device)
+    } else {
+        Name::new(tag.segment()).map(Scope::Segment)
+    };
+    scope.map_or(AccessTarget::Site, AccessTarget::Scope)
 }

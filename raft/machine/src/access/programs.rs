@@ -14,19 +14,18 @@
 //! A deployment limits all of these except the `token_file` to the grants of the deployer.
 
 use super::users::describe_grants;
-use super::{Authentication, Digest, Identity};
-use crate::audit::{AuditEvent, SYSTEM_ACTOR};
+use super::{AccessState, Authentication, Digest, Identity};
+use crate::audit::{AuditEvent, AuditLog, SYSTEM_ACTOR};
+use crate::cluster::nodes::Nodes;
+use crate::context::Context;
 use crate::reply::{Effect, Rejection};
-use crate::restores::caller_of;
+use crate::run_records::RunRecords;
 use crate::runs::is_program;
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::access::{Grant, Role};
 use labkeeper_model::site::{DeviceSpec, PythonOptions, SiteSpec};
 use labkeeper_model::{ErrorCode, Message, Name, NodeId, Scope, SessionId, Timestamp, msg};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// How many programs that have started each other are followed to find the user.
-const CALLERS_MAX: usize = 16;
 
 /// The credentials and grants of the Python processes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -70,19 +69,20 @@ impl ProgramAccess {
     }
 }
 
-impl Machine {
-    /// Returns what a device's process may do if `node` starts it.
-    pub fn program_grants(
+impl AccessState {
+    /// See [`Machine::program_grants`].
+    pub(crate) fn program_grants(
         &self,
+        site: &SiteSpec,
         device: &Name,
         node: Option<NodeId>,
         now: Timestamp,
     ) -> Vec<Grant> {
         let mut grants = vec![Role::Viewer.into()];
-        let Some(spec) = self.site.devices.get(device) else {
+        let Some(spec) = site.devices.get(device) else {
             return grants;
         };
-        if !is_program(&self.site, device) {
+        if !is_program(site, device) {
             return grants;
         }
 
@@ -95,16 +95,240 @@ impl Machine {
         grants.push(itself(device));
         add_missing(&mut grants, self.implicit_grants(device, spec));
         if let Some(node) = node {
-            add_missing(&mut grants, self.token_file_grants(node, now));
+            add_missing(&mut grants, self.token_file_grants(site, node, now));
         }
         grants
     }
 
     fn implicit_grants(&self, device: &Name, spec: &DeviceSpec) -> Vec<Grant> {
-        match self.access.programs.grants.get(device) {
+        match self.programs.grants.get(device) {
             Some(implicit) => implicit.grants.clone(),
             None => vec![own_segment(spec)],
         }
+    }
+
+    pub(super) fn authenticate_program(&self, digest: &Digest) -> Option<Authentication> {
+        let mut credentials = self.programs.credentials.iter();
+        let (device, _) = credentials.find(|(_, credential)| credential.digest == *digest)?;
+        Some(Authentication::Program(device.clone()))
+    }
+
+    pub(super) fn identify_program<'a>(
+        &'a self,
+        site: &'a SiteSpec,
+        run_records: &RunRecords,
+        device: &Name,
+        now: Timestamp,
+    ) -> Result<Identity<'a>, Rejection> {
+        let spec = python_device(site, device)?;
+        let credential = self.programs.credentials.get(device);
+        let node = credential.map(|credential| credential.node);
+
+        let program = ProgramIdentity {
+            device: device.clone(),
+            grants: self.program_grants(site, device, node, now),
+            run: run_records.run_and_its_user(device),
+        };
+        Ok(Identity::of_program(&spec.segment, program, site))
+    }
+
+    fn token_file_grants(&self, site: &SiteSpec, node: NodeId, now: Timestamp) -> Vec<Grant> {
+        let token = self.programs.token_files.get(&node);
+        match token.map(|token| self.authenticate(token, now)) {
+            Some(Ok(Authentication::Credential(id))) => self
+                .identify_credential(site, id, now)
+                .map(|identity| identity.grants())
+                .unwrap_or_default(),
+            _ => Vec::new(),
+        }
+    }
+
+    fn grants_of_all_token_files(&self, context: &Context) -> Vec<Grant> {
+        (self.programs.token_files.keys())
+            .flat_map(|node| self.token_file_grants(&context.site, *node, context.time))
+            .collect()
+    }
+
+    pub(super) fn set_token_file(
+        &mut self,
+        context: &Context,
+        nodes: &Nodes,
+        node: NodeId,
+        token: Option<Digest>,
+        audit: &mut AuditLog,
+    ) {
+        let Some(info) = nodes.get(node) else {
+            return;
+        };
+        match token {
+            Some(token) => self.programs.token_files.insert(node, token),
+            None => self.programs.token_files.remove(&node),
+        };
+
+        let grants = self.token_file_grants(&context.site, node, context.time);
+        let is_first_report = self.programs.awaited_token_files.remove(&node);
+
+        // A program that has found no valid token at the raise inherits from the next one.
+        let site = &context.site;
+        for (name, spec) in programs_of(site) {
+            let implicit = self.programs.grants.get_mut(name);
+            if let Some(implicit) = implicit.filter(|implicit| implicit.is_inherited)
+                && (is_first_report || implicit.grants.is_empty())
+                && crate::ownership::reaches(info, &spec.segment)
+                && add_missing(&mut implicit.grants, grants.clone())
+            {
+                let detail = msg!(program_inherited, info.name, describe_grants(&grants));
+                audit_program_grants(context, SYSTEM_ACTOR, name, detail, audit);
+            }
+        }
+    }
+
+    /// Marks the programs of a site that reaches level 6. The nodes then report their tokens.
+    pub(crate) fn start_program_inheritance(&mut self, site: &SiteSpec, nodes: &Nodes) {
+        for (name, spec) in programs_of(site) {
+            // Without authentication, no token says what the program needs.
+            let grants = if self.auth_required {
+                Vec::new()
+            } else {
+                vec![own_segment(spec)]
+            };
+            let implicit = ImplicitGrants {
+                grants,
+                is_inherited: true,
+            };
+            self.programs.grants.insert(name.clone(), implicit);
+        }
+
+        if !self.programs.grants.is_empty() {
+            self.programs.awaited_token_files = nodes.ids().copied().collect();
+        }
+    }
+
+    /// Returns the grants of the client that is applying a configuration, or `None` if it may do
+    /// everything.
+    pub(crate) fn deployer_grants(
+        &self,
+        context: &Context,
+        run_records: &RunRecords,
+    ) -> Option<Vec<Grant>> {
+        if !self.auth_required || context.feature_level < FeatureLevel::Six {
+            return None;
+        }
+
+        let caller = context.caller.authenticated()?;
+        let identity = self.identify(
+            &context.site,
+            run_records,
+            &caller.authentication,
+            context.time,
+        );
+        Some(identity.map(|it| it.grants()).unwrap_or_default())
+    }
+
+    /// Refuses a configuration whose `operates` gives a program more than the deployer has. Also
+    /// refuses one that would take grants from a program, unless a `token_file` stands in for them.
+    pub(crate) fn check_declared_grants(
+        &self,
+        context: &Context,
+        site: &SiteSpec,
+        deployer: &[Grant],
+    ) -> Result<(), Rejection> {
+        let has_token_file = !self.grants_of_all_token_files(context).is_empty();
+
+        for (name, spec) in deployed_programs(&context.site, site) {
+            let needed = match declared_grants(name, spec) {
+                Some(declared) => declared,
+                None if has_token_file || !is_program(&context.site, name) => Vec::new(),
+                None => self.implicit_grants(name, spec),
+            };
+
+            let mut lacking = needed.iter().rev();
+            if let Some(grant) = lacking.find(|grant| !grant.is_covered_by(deployer, site)) {
+                let message = msg!(deployer_lacks_grant, name, grant);
+                return Err(Rejection::new(ErrorCode::Forbidden, message));
+            }
+        }
+        Ok(())
+    }
+
+    /// Updates the credentials and the implicit grants after a configuration was applied.
+    pub(crate) fn apply_config_to_programs(
+        &mut self,
+        context: &Context,
+        previous: &SiteSpec,
+        deployer: Option<&[Grant]>,
+        actor: &str,
+        audit: &mut AuditLog,
+    ) {
+        let site = &context.site;
+        let python = |name: &Name| site.devices.get(name)?.python.as_ref();
+        let programs = &mut self.programs;
+        programs
+            .credentials
+            .retain(|name, _| python(name).is_some());
+        programs.grants.retain(|name, _| {
+            is_program(site, name) && python(name).is_some_and(|it| it.operates.is_none())
+        });
+
+        for (name, spec) in deployed_programs(previous, site) {
+            if declared_grants(name, spec).is_none() {
+                self.limit_implicit_grants(context, name, spec, deployer, actor, audit);
+            }
+        }
+    }
+
+    fn limit_implicit_grants(
+        &mut self,
+        context: &Context,
+        name: &Name,
+        spec: &DeviceSpec,
+        deployer: Option<&[Grant]>,
+        actor: &str,
+        audit: &mut AuditLog,
+    ) {
+        let recorded = self.programs.grants.remove(name);
+        let mut implicit = recorded
+            .filter(|implicit| implicit.is_inherited)
+            .unwrap_or_else(|| ImplicitGrants {
+                grants: vec![own_segment(spec)],
+                is_inherited: false,
+            });
+
+        let mut allowed = implicit.grants.clone();
+        if let Some(deployer) = deployer {
+            // What a valid token gives the program anyway does not come from the deployer.
+            let mut limit = deployer.to_vec();
+            if implicit.is_inherited {
+                limit.extend(self.grants_of_all_token_files(context));
+            }
+
+            let restrict = |grant: &Grant| grant.restrict_to(&limit, &context.site);
+            allowed = implicit.grants.iter().flat_map(restrict).collect();
+        }
+
+        let is_limited = allowed != implicit.grants;
+        if is_limited {
+            let detail = msg!(program_limited_to_deployer, describe_grants(&allowed));
+            audit_program_grants(context, actor, name, detail, audit);
+        }
+
+        if is_limited || implicit.is_inherited {
+            implicit.grants = allowed;
+            self.programs.grants.insert(name.clone(), implicit);
+        }
+    }
+}
+
+impl Machine {
+    /// Returns what a device's process may do if `node` starts it.
+    pub fn program_grants(
+        &self,
+        device: &Name,
+        node: Option<NodeId>,
+        now: Timestamp,
+    ) -> Vec<Grant> {
+        self.access
+            .program_grants(&self.site, device, node, now.max(self.time))
     }
 
     /// Describes what raising the site to level 6 changes for its programs.
@@ -123,71 +347,6 @@ impl Machine {
         )]
     }
 
-    pub(super) fn authenticate_program(&self, digest: &Digest) -> Option<Authentication> {
-        let mut credentials = self.access.programs.credentials.iter();
-        let (device, _) = credentials.find(|(_, credential)| credential.digest == *digest)?;
-        Some(Authentication::Program(device.clone()))
-    }
-
-    pub(super) fn identify_program(
-        &self,
-        device: &Name,
-        now: Timestamp,
-    ) -> Result<Identity<'_>, Rejection> {
-        let spec = self.python_device(device)?;
-        let credential = self.access.programs.credentials.get(device);
-        let node = credential.map(|credential| credential.node);
-
-        let program = ProgramIdentity {
-            device: device.clone(),
-            grants: self.program_grants(device, node, now),
-            run: self.run_and_its_user(device),
-        };
-        Ok(Identity::of_program(&spec.segment, program, &self.site))
-    }
-
-    /// Returns a program's current run, and the user who started it or the run that has called it.
-    fn run_and_its_user(&self, device: &Name) -> Option<(u64, String)> {
-        let run = self.current_run(device)?;
-
-        let mut outermost = run;
-        for _ in 0..CALLERS_MAX {
-            let caller = outermost.caller.as_ref();
-            if let Some(Authentication::Program(outer)) = caller.map(|it| &it.authentication)
-                && let Some(outer) = self.current_run(outer)
-                && outer.id < outermost.id
-            {
-                outermost = outer;
-            } else {
-                break;
-            }
-        }
-        Some((run.id, outermost.user.clone()))
-    }
-
-    fn python_device(&self, device: &Name) -> Result<&DeviceSpec, Rejection> {
-        let spec = self.site.devices.get(device);
-        spec.filter(|spec| spec.python.is_some())
-            .ok_or_else(|| Rejection::new(ErrorCode::BadToken, msg!(not_a_python_device, device)))
-    }
-
-    fn token_file_grants(&self, node: NodeId, now: Timestamp) -> Vec<Grant> {
-        let token = self.access.programs.token_files.get(&node);
-        match token.map(|token| self.authenticate(token, now)) {
-            Some(Ok(authentication @ Authentication::Credential(_))) => self
-                .identify(&authentication, now)
-                .map(|identity| identity.grants())
-                .unwrap_or_default(),
-            _ => Vec::new(),
-        }
-    }
-
-    fn grants_of_all_token_files(&self) -> Vec<Grant> {
-        (self.access.programs.token_files.keys())
-            .flat_map(|node| self.token_file_grants(*node, self.time))
-            .collect()
-    }
-
     /// A late command of a former owner must not replace the credential of the running process.
     pub(super) fn issue_program_credential(
         &mut self,
@@ -196,7 +355,7 @@ impl Machine {
         session: SessionId,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Rejection> {
-        let ownership = self.ownership(self.python_device(&device)?.segment.as_str());
+        let ownership = self.ownership(python_device(&self.site, &device)?.segment.as_str());
         if (ownership.owner, ownership.session) != (Some(credential.node), session) {
             let message = msg!(not_the_owner_of_program, device);
             return Err(Rejection::new(ErrorCode::StaleEpoch, message));
@@ -206,164 +365,29 @@ impl Machine {
         effects.push(Effect::AccessChanged);
         Ok(())
     }
+}
 
-    pub(super) fn set_token_file(&mut self, node: NodeId, token: Option<Digest>) {
-        let Some(info) = self.nodes.get(&node).cloned() else {
-            return;
-        };
-        match token {
-            Some(token) => self.access.programs.token_files.insert(node, token),
-            None => self.access.programs.token_files.remove(&node),
-        };
+fn python_device<'a>(site: &'a SiteSpec, device: &Name) -> Result<&'a DeviceSpec, Rejection> {
+    let spec = site.devices.get(device);
+    spec.filter(|spec| spec.python.is_some())
+        .ok_or_else(|| Rejection::new(ErrorCode::BadToken, msg!(not_a_python_device, device)))
+}
 
-        let grants = self.token_file_grants(node, self.time);
-        let is_first_report = self.access.programs.awaited_token_files.remove(&node);
-
-        // A program that has found no valid token at the raise inherits from the next one.
-        let site = self.site.clone();
-        for (name, spec) in programs_of(&site) {
-            let implicit = self.access.programs.grants.get_mut(name);
-            if let Some(implicit) = implicit.filter(|implicit| implicit.is_inherited)
-                && (is_first_report || implicit.grants.is_empty())
-                && crate::ownership::reaches(&info, &spec.segment)
-                && add_missing(&mut implicit.grants, grants.clone())
-            {
-                let detail = msg!(program_inherited, info.name, describe_grants(&grants));
-                self.audit_program_grants(SYSTEM_ACTOR, name, detail);
-            }
-        }
-    }
-
-    /// Marks the programs of a site that reaches level 6. The nodes then report their tokens.
-    pub(crate) fn start_program_inheritance(&mut self) {
-        for (name, spec) in programs_of(&self.site) {
-            // Without authentication, no token says what the program needs.
-            let grants = if self.access.auth_required {
-                Vec::new()
-            } else {
-                vec![own_segment(spec)]
-            };
-            let implicit = ImplicitGrants {
-                grants,
-                is_inherited: true,
-            };
-            self.access.programs.grants.insert(name.clone(), implicit);
-        }
-
-        if !self.access.programs.grants.is_empty() {
-            self.access.programs.awaited_token_files = self.nodes.keys().copied().collect();
-        }
-    }
-
-    /// Returns the grants of the client that is applying a configuration, or `None` if it may do
-    /// everything.
-    pub(crate) fn deployer_grants(&self) -> Option<Vec<Grant>> {
-        if !self.requires_auth() || self.feature_level < FeatureLevel::Six {
-            return None;
-        }
-
-        let caller = caller_of(self.audit_identity.as_ref()?);
-        let identity = self.identify(&caller.authentication, self.time);
-        Some(identity.map(|it| it.grants()).unwrap_or_default())
-    }
-
-    /// Refuses a configuration whose `operates` gives a program more than the deployer has. Also
-    /// refuses one that would take grants from a program, unless a `token_file` stands in for them.
-    pub(crate) fn check_declared_grants(
-        &self,
-        site: &SiteSpec,
-        deployer: &[Grant],
-    ) -> Result<(), Rejection> {
-        let has_token_file = !self.grants_of_all_token_files().is_empty();
-
-        for (name, spec) in deployed_programs(&self.site, site) {
-            let needed = match declared_grants(name, spec) {
-                Some(declared) => declared,
-                None if has_token_file || !is_program(&self.site, name) => Vec::new(),
-                None => self.implicit_grants(name, spec),
-            };
-
-            let mut lacking = needed.iter().rev();
-            if let Some(grant) = lacking.find(|grant| !grant.is_covered_by(deployer, site)) {
-                let message = msg!(deployer_lacks_grant, name, grant);
-                return Err(Rejection::new(ErrorCode::Forbidden, message));
-            }
-        }
-        Ok(())
-    }
-
-    /// Updates the credentials and the implicit grants after a configuration was applied.
-    pub(crate) fn apply_config_to_programs(
-        &mut self,
-        previous: &SiteSpec,
-        deployer: Option<&[Grant]>,
-        actor: &str,
-    ) {
-        let site = self.site.clone();
-        let python = |name: &Name| site.devices.get(name)?.python.as_ref();
-        let programs = &mut self.access.programs;
-        programs
-            .credentials
-            .retain(|name, _| python(name).is_some());
-        programs.grants.retain(|name, _| {
-            is_program(&site, name) && python(name).is_some_and(|it| it.operates.is_none())
-        });
-
-        for (name, spec) in deployed_programs(previous, &site) {
-            if declared_grants(name, spec).is_none() {
-                self.limit_implicit_grants(name, spec, deployer, actor);
-            }
-        }
-    }
-
-    fn limit_implicit_grants(
-        &mut self,
-        name: &Name,
-        spec: &DeviceSpec,
-        deployer: Option<&[Grant]>,
-        actor: &str,
-    ) {
-        let recorded = self.access.programs.grants.remove(name);
-        let mut implicit = recorded
-            .filter(|implicit| implicit.is_inherited)
-            .unwrap_or_else(|| ImplicitGrants {
-                grants: vec![own_segment(spec)],
-                is_inherited: false,
-            });
-
-        let mut allowed = implicit.grants.clone();
-        if let Some(deployer) = deployer {
-            // What a valid token gives the program anyway does not come from the deployer.
-            let mut limit = deployer.to_vec();
-            if implicit.is_inherited {
-                limit.extend(self.grants_of_all_token_files());
-            }
-
-            let restrict = |grant: &Grant| grant.restrict_to(&limit, &self.site);
-            allowed = implicit.grants.iter().flat_map(restrict).collect();
-        }
-
-        let is_limited = allowed != implicit.grants;
-        if is_limited {
-            let detail = msg!(program_limited_to_deployer, describe_grants(&allowed));
-            self.audit_program_grants(actor, name, detail);
-        }
-
-        if is_limited || implicit.is_inherited {
-            implicit.grants = allowed;
-            self.access.programs.grants.insert(name.clone(), implicit);
-        }
-    }
-
-    fn audit_program_grants(&mut self, actor: &str, program: &Name, detail: Message) {
-        self.write_audit(AuditEvent {
-            actor,
-            action: "access",
-            target: &Scope::Device(program.clone()).to_string(),
-            detail,
-            reason: "",
-        });
-    }
+fn audit_program_grants(
+    context: &Context,
+    actor: &str,
+    program: &Name,
+    detail: Message,
+    audit: &mut AuditLog,
+) {
+    let event = AuditEvent {
+        actor,
+        action: "access",
+        target: &Scope::Device(program.clone()).to_string(),
+        detail,
+        reason: "",
+    };
+    audit.write(context, event);
 }
 
 /// What is known about a caller that has presented the credential of a Python process.

@@ -1,8 +1,9 @@
 //! Rate-limits the audit entries for refused requests: a few entries a minute, and a count of the
 //! rest. A flood of bad requests therefore cannot push the other entries out of the audit log.
 
-use crate::Machine;
-use crate::audit::{AuditEvent, AuditIdentity, SYSTEM_ACTOR, TARGET_LEN_MAX};
+use super::AccessState;
+use crate::audit::{AuditEvent, AuditIdentity, AuditLog, SYSTEM_ACTOR, TARGET_LEN_MAX};
+use crate::context::Context;
 use crate::text::truncate;
 use labkeeper_model::{ErrorCode, Timestamp, msg};
 use std::time::Duration;
@@ -70,9 +71,10 @@ impl RefusalWindow {
     }
 }
 
-impl Machine {
+impl AccessState {
     pub(crate) fn count_refusal(
         &mut self,
+        context: &Context,
         RefusedRequest {
             actor,
             auth_method,
@@ -81,14 +83,15 @@ impl Machine {
             code,
             count,
         }: &RefusedRequest,
+        audit: &mut AuditLog,
     ) {
-        self.summarize_refusals();
+        self.summarize_refusals(context, audit);
         let window = if auth_method.is_empty() {
-            &mut self.access.unauthenticated_refusals
+            &mut self.unauthenticated_refusals
         } else {
-            &mut self.access.authenticated_refusals
+            &mut self.authenticated_refusals
         };
-        if window.admit(*count, self.time) {
+        if window.admit(*count, context.time) {
             let identity = AuditIdentity::new(actor, auth_method, from);
             let actor = identity.actor.clone();
             let target = truncate(call.clone(), TARGET_LEN_MAX);
@@ -104,25 +107,26 @@ impl Machine {
                 detail,
                 reason: "",
             };
-            self.with_audit_identity(identity, |machine| machine.audit_refusal(event, *code));
+            audit.write_refusal(&context.with_identity(identity), event, *code);
         }
     }
 
-    pub(super) fn summarize_refusals(&mut self) {
+    pub(super) fn summarize_refusals(&mut self, context: &Context, audit: &mut AuditLog) {
         let unauthenticated = (
-            self.access.unauthenticated_refusals.close(self.time),
+            self.unauthenticated_refusals.close(context.time),
             msg!(unauthenticated_clients),
             ErrorCode::ProofNeeded,
         );
         let authenticated = (
-            self.access.authenticated_refusals.close(self.time),
+            self.authenticated_refusals.close(context.time),
             msg!(authenticated_clients),
             ErrorCode::Forbidden,
         );
         for (omitted, clients, code) in [unauthenticated, authenticated] {
             if omitted > 0 {
                 let detail = msg!(further_refusals, clients, omitted);
-                self.audit_refusal(
+                audit.write_refusal(
+                    context,
                     AuditEvent {
                         actor: SYSTEM_ACTOR,
                         action: "refusal",

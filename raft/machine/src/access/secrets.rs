@@ -1,8 +1,8 @@
 //! Encrypted secrets, by name. Every secret to which the applied configuration refers exists.
 
-use super::check_capacity;
 use super::operation::ChangeResult;
-use crate::Machine;
+use super::{AccessState, check_capacity};
+use crate::context::Context;
 use crate::reply::Rejection;
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{ErrorCode, Name, Timestamp, msg};
@@ -26,9 +26,10 @@ pub struct Secret {
     pub set_at: Timestamp,
 }
 
-impl Machine {
+impl AccessState {
     pub(super) fn set_secret(
         &mut self,
+        now: Timestamp,
         name: Name,
         encrypted: Vec<u8>,
         actor: &str,
@@ -41,19 +42,15 @@ impl Machine {
         }
         check_capacity(
             msg!(secrets),
-            self.access
-                .secrets
-                .keys()
-                .filter(|other| **other != name)
-                .count(),
+            self.secrets.keys().filter(|other| **other != name).count(),
             SECRETS_MAX,
         )?;
-        let previous = self.access.secrets.insert(
+        let previous = self.secrets.insert(
             name,
             Arc::new(Secret {
                 encrypted,
                 by: actor.to_owned(),
-                set_at: self.time,
+                set_at: now,
             }),
         );
         Ok(Some(if previous.is_some() {
@@ -63,15 +60,14 @@ impl Machine {
         }))
     }
 
-    pub(super) fn remove_secret(&mut self, name: &Name) -> ChangeResult {
-        if self.site.secrets().any(|named| named == name) {
+    pub(super) fn remove_secret(&mut self, context: &Context, name: &Name) -> ChangeResult {
+        if context.site.secrets().any(|named| named == name) {
             return Err(Rejection::new(
                 ErrorCode::SecretInUse,
-                msg!(secret_in_use, self.site_version, name),
+                msg!(secret_in_use, context.site_version, name),
             ));
         }
-        self.access
-            .secrets
+        self.secrets
             .remove(name)
             .ok_or_else(|| unknown_secret(name))?;
         Ok(Some(msg!(secret_removed)))
@@ -81,7 +77,7 @@ impl Machine {
     /// show only when a notification has to be sent.
     pub(crate) fn check_secrets(&self, site: &SiteSpec) -> Result<(), Rejection> {
         site.secrets()
-            .find(|name| !self.access.secrets.contains_key(*name))
+            .find(|name| !self.secrets.contains_key(*name))
             .map_or(Ok(()), |name| Err(unknown_secret(name)))
     }
 }

@@ -1,13 +1,14 @@
 //! User accounts: a name, grants, and the hash of a password.
 
 use super::operation::ChangeResult;
-use super::{OidcAccount, check_capacity};
-use crate::Machine;
+use super::{AccessState, OidcAccount, check_capacity};
 use crate::audit::SYSTEM_ACTOR;
+use crate::context::Context;
 use crate::reply::Rejection;
 use crate::text::check_len;
 use labkeeper_model::access::{GRANTS_MAX, Grant};
 use labkeeper_model::message::Argument;
+use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{ErrorCode, Message, Name, Timestamp, joined, msg};
 use std::sync::Arc;
 
@@ -47,44 +48,50 @@ impl User {
     }
 }
 
-impl Machine {
+impl AccessState {
     pub(super) fn add_user(
         &mut self,
+        context: &Context,
         name: Name,
         grants: Vec<Grant>,
         password: Option<String>,
     ) -> ChangeResult {
-        if self.access.users.contains_key(&name) || name.as_str() == SYSTEM_ACTOR {
+        if self.users.contains_key(&name) || name.as_str() == SYSTEM_ACTOR {
             return Err(Rejection::new(
                 ErrorCode::PersonExists,
                 msg!(user_name_taken, name),
             ));
         }
-        check_capacity(msg!(users), self.access.users.len(), USERS_MAX)?;
+        check_capacity(msg!(users), self.users.len(), USERS_MAX)?;
         check_len(
             "the password's hash",
             password.as_deref().unwrap_or(""),
             HASH_LEN_MAX,
         )?;
-        self.check_grants(&grants, &[])?;
+        check_grants(&context.site, &grants, &[])?;
 
         let detail = msg!(user_added, describe_grants(&grants));
         let user = User {
             grants,
             password,
-            revision: self.applied,
+            revision: context.applied,
             disabled: false,
             source: "local".to_owned(),
-            created: self.time,
+            created: context.time,
             oidc: None,
         };
-        self.access.users.insert(name, Arc::new(user));
+        self.users.insert(name, Arc::new(user));
         Ok(Some(detail))
     }
 
-    pub(super) fn set_grants(&mut self, name: &Name, grants: Vec<Grant>) -> ChangeResult {
+    pub(super) fn set_grants(
+        &mut self,
+        site: &SiteSpec,
+        name: &Name,
+        grants: Vec<Grant>,
+    ) -> ChangeResult {
         self.check_local_user(name)?;
-        self.check_grants(&grants, &self.user(name)?.grants)?;
+        check_grants(site, &grants, &self.user(name)?.grants)?;
 
         let user = self.user_mut(name)?;
         let before = std::mem::replace(&mut user.grants, grants);
@@ -99,28 +106,35 @@ impl Machine {
         )))
     }
 
-    pub(super) fn set_password(&mut self, name: &Name, password: String) -> ChangeResult {
+    pub(super) fn set_password(
+        &mut self,
+        context: &Context,
+        name: &Name,
+        password: String,
+    ) -> ChangeResult {
         self.check_local_user(name)?;
         check_len("the password's hash", &password, HASH_LEN_MAX)?;
 
-        let revision = self.applied;
-        let caller_credential = self
-            .audit_identity
-            .as_ref()
-            .and_then(|identity| identity.credential);
+        let revision = context.applied;
+        let caller_credential = context.caller.credential();
 
         let user = self.user_mut(name)?;
         user.password = Some(password);
         user.revision = revision;
 
         // End the user's login sessions, except the one that makes this change. Tokens stay valid.
-        let ended = self.revoke_user_credentials(name, |credential| {
+        let ended = self.revoke_user_credentials(context, name, |credential| {
             credential.is_session() && Some(credential.id()) != caller_credential
         });
         Ok(Some(msg!(password_changed, ended)))
     }
 
-    pub(super) fn set_disabled(&mut self, name: &Name, disabled: bool) -> ChangeResult {
+    pub(super) fn set_disabled(
+        &mut self,
+        context: &Context,
+        name: &Name,
+        disabled: bool,
+    ) -> ChangeResult {
         let user = self.user_mut(name)?;
         if user.disabled == disabled {
             return Ok(None);
@@ -128,66 +142,64 @@ impl Machine {
         user.disabled = disabled;
 
         if disabled {
-            let revoked = self.revoke_user_credentials(name, |_| true);
+            let revoked = self.revoke_user_credentials(context, name, |_| true);
             Ok(Some(msg!(user_was_disabled, revoked)))
         } else {
             Ok(Some(msg!(user_enabled)))
         }
     }
 
-    pub(super) fn remove_user(&mut self, name: &Name) -> ChangeResult {
-        if self.access.users.remove(name).is_none() {
+    pub(super) fn remove_user(&mut self, context: &Context, name: &Name) -> ChangeResult {
+        if self.users.remove(name).is_none() {
             return Err(unknown_user(name));
         }
 
-        let revoked = self.revoke_user_credentials(name, |_| true);
+        let revoked = self.revoke_user_credentials(context, name, |_| true);
         Ok(Some(msg!(user_removed, revoked)))
     }
 
-    /// Checks the number of grants, and rejects a new grant on a scope that is not configured. Such
-    /// a grant is a typo and would allow nothing.
-    pub(super) fn check_grants(
-        &self,
-        grants: &[Grant],
-        existing: &[Grant],
-    ) -> Result<(), Rejection> {
-        if grants.len() > GRANTS_MAX {
-            return Err(Rejection::new(
-                ErrorCode::BadGrant,
-                msg!(too_many_grants, grants.len(), GRANTS_MAX),
-            ));
-        }
-
-        let unknown_scope = grants
-            .iter()
-            .filter(|grant| !existing.contains(grant))
-            .filter_map(Grant::scope)
-            .find(|scope| !scope.is_configured(&self.site));
-        if let Some(scope) = unknown_scope {
-            return Err(Rejection::new(
-                ErrorCode::BadGrant,
-                msg!(unknown_grant_scope, scope),
-            ));
-        }
-
-        Ok(())
-    }
-
     pub(super) fn user(&self, name: &Name) -> Result<&User, Rejection> {
-        self.access
-            .users
+        self.users
             .get(name)
             .map(Arc::as_ref)
             .ok_or_else(|| unknown_user(name))
     }
 
     fn user_mut(&mut self, name: &Name) -> Result<&mut User, Rejection> {
-        self.access
-            .users
+        self.users
             .get_mut(name)
             .map(Arc::make_mut)
             .ok_or_else(|| unknown_user(name))
     }
+}
+
+/// Checks the number of grants, and rejects a new grant on a scope that is not configured. Such
+/// a grant is a typo and would allow nothing.
+pub(super) fn check_grants(
+    site: &SiteSpec,
+    grants: &[Grant],
+    existing: &[Grant],
+) -> Result<(), Rejection> {
+    if grants.len() > GRANTS_MAX {
+        return Err(Rejection::new(
+            ErrorCode::BadGrant,
+            msg!(too_many_grants, grants.len(), GRANTS_MAX),
+        ));
+    }
+
+    let unknown_scope = grants
+        .iter()
+        .filter(|grant| !existing.contains(grant))
+        .filter_map(Grant::scope)
+        .find(|scope| !scope.is_configured(site));
+    if let Some(scope) = unknown_scope {
+        return Err(Rejection::new(
+            ErrorCode::BadGrant,
+            msg!(unknown_grant_scope, scope),
+        ));
+    }
+
+    Ok(())
 }
 
 fn unknown_user(name: &Name) -> Rejection {

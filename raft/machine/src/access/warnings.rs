@@ -1,6 +1,6 @@
 //! Raises the alarms about access: a site without authentication, and tokens that expire soon.
 
-use super::Credential;
+use super::{AccessState, Credential};
 use crate::reply::Effect;
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::Priority;
@@ -11,6 +11,31 @@ use std::time::Duration;
 /// How long before its expiry a token raises an alarm. The period covers a vacation. The warning is
 /// needed because experiments run at night, when no user is there to create a new token.
 const EXPIRY_WARNING: Duration = Duration::from_secs(14 * 86_400);
+
+impl AccessState {
+    /// Returns the alarms of the tokens that expire soon, and sets the timer for their next change.
+    fn review_expiring_tokens(&mut self, now: Timestamp) -> BTreeMap<AlarmId, Message> {
+        let tokens_with_warning = || {
+            self.valid_credentials(now)
+                .filter_map(|token| Some((token, warning_starts_at(token)?)))
+        };
+        let next = tokens_with_warning()
+            .map(|(token, warn_at)| {
+                if now < warn_at {
+                    warn_at
+                } else {
+                    token.expires
+                }
+            })
+            .min();
+        let expiring: BTreeMap<_, _> = tokens_with_warning()
+            .filter(|(_, warn_at)| *warn_at <= now)
+            .filter_map(|(token, _)| expiry_alarm(token))
+            .collect();
+        self.next_token_warning = next;
+        expiring
+    }
+}
 
 impl Machine {
     /// Returns whether other hosts can act on the site under any name, without authentication.
@@ -35,7 +60,7 @@ impl Machine {
     pub(crate) fn update_exposure_alarm(&mut self, effects: &mut Vec<Effect>) {
         self.access
             .exposed_nodes
-            .retain(|node| self.nodes.contains_key(node));
+            .retain(|node| self.nodes.contains(*node));
 
         let kind = SystemAlarm::Open;
         let text = msg!(site_is_open);
@@ -49,25 +74,7 @@ impl Machine {
     }
 
     pub(crate) fn update_token_alarms(&mut self, effects: &mut Vec<Effect>) {
-        let now = self.time;
-        let tokens_with_warning = || {
-            self.valid_credentials()
-                .filter_map(|token| Some((token, warning_starts_at(token)?)))
-        };
-        let next = tokens_with_warning()
-            .map(|(token, warn_at)| {
-                if now < warn_at {
-                    warn_at
-                } else {
-                    token.expires
-                }
-            })
-            .min();
-        let expiring: BTreeMap<_, _> = tokens_with_warning()
-            .filter(|(_, warn_at)| *warn_at <= now)
-            .filter_map(|(token, _)| expiry_alarm(token))
-            .collect();
-        self.access.next_token_warning = next;
+        let expiring = self.access.review_expiring_tokens(self.time);
         for alarm in self
             .alarms
             .ids_of_kind(SystemAlarm::TokenEnds)

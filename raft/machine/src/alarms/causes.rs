@@ -7,15 +7,49 @@
 //! A more urgent priority compares as smaller.
 
 use super::SystemReport;
-use crate::notifications::Notification;
+use super::announce::notification_text;
+use super::rules::recurs_only_after_user_action;
+use crate::context::Context;
+use crate::notifications::{Notification, Outbox};
 use crate::reply::Effect;
 use crate::text::{MESSAGE_LEN_MAX, truncate};
 use crate::{FeatureLevel, Machine};
 use labkeeper_alarm::{Alarm, CAUSES_MAX, Event, State, Transition};
 use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, Message, msg};
+use labkeeper_model::{AlarmId, Message, Name, Timestamp, msg};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+
+impl Outbox {
+    /// Ends an alarm for the routes that track states, and would miss its end at a lower priority.
+    fn resolve_above(
+        &mut self,
+        context: &Context,
+        segments: &BTreeSet<Name>,
+        id: &AlarmId,
+        alarm: &Alarm,
+        lower: Priority,
+    ) {
+        let notification = Notification {
+            alarm: id.clone(),
+            occurrence: alarm.occurrence,
+            transition: Transition::Cleared.as_str(),
+            state: State::Normal.to_string(),
+            priority: alarm.priority,
+            segments: segments.clone(),
+            text: notification_text(context, id, alarm, msg!(alarm_cleared), false),
+        };
+
+        let site = &context.site;
+        let told = self.routes_for(context, &notification, alarm.raised);
+        for (route, spec) in &site.routes {
+            let would_miss_end = spec.resolved && spec.min_priority < lower;
+            if would_miss_end && told.contains(route) {
+                self.queue(context, route, &notification);
+            }
+        }
+    }
+}
 
 impl Machine {
     /// Keeps an alarm active for as long as it has causes. It is level-triggered.
@@ -51,7 +85,7 @@ impl Machine {
             return;
         }
 
-        let mut record = self.record_or_new(id, priority);
+        let mut record = self.alarms.record_or_new(id, priority);
         let is_active = record.reported().active.is_some();
         let is_more_urgent = priority < record.priority;
         let is_new = !is_active || is_more_urgent || record.is_new_cause(cause, self.time);
@@ -108,7 +142,7 @@ impl Machine {
             .take(CAUSES_MAX)
             .map(|cause| truncate(cause, MESSAGE_LEN_MAX))
             .collect();
-        let before = self.record_or_new(id, priority);
+        let before = self.alarms.record_or_new(id, priority);
 
         let mut announceable = causes.clone();
         announceable.retain(|cause| !self.repeats_announced_loss(cause));
@@ -116,13 +150,15 @@ impl Machine {
         // Other paused work may have kept the alarm active while this work was resumed.
         let present = &before.causes.present;
         let has_further_cause = !present.is_empty() && !causes.is_subset(present);
-        let is_new = self.needs_announcement(&before, &announceable, priority)
-            || (has_further_cause && self.recurs_only_after_user_action(id));
+        let is_new = needs_announcement(self.time, &before, &announceable, priority)
+            || (has_further_cause && recurs_only_after_user_action(&self.site, id));
 
         let is_less_urgent = priority > before.priority;
         let is_more_urgent = priority < before.priority;
         if is_less_urgent && before.condition.is_active() {
-            self.resolve_above(id, &before, priority);
+            let segments = self.alarm_segments(id, &before);
+            self.notifications
+                .resolve_above(&self.context(), &segments, id, &before, priority);
         } else if is_more_urgent && !is_new {
             // An unannounced cycle reopens the alarm for the routes that were told of its end.
             self.set_internal_alarm(id, false, before.priority, "", effects);
@@ -131,66 +167,13 @@ impl Machine {
             self.set_internal_alarm(id, true, priority, text.clone(), effects);
         }
 
-        let mut record = self.record_or_new(id, priority);
+        let mut record = self.alarms.record_or_new(id, priority);
         if record.causes.present != causes {
             record.causes.set(causes, self.time);
         }
         record.priority = priority;
         record.text = self.stored(text, MESSAGE_LEN_MAX);
         self.store_causes(id, record, is_new, effects);
-    }
-
-    /// Ends an alarm for the routes that track states, and would miss its end at a lower priority.
-    fn resolve_above(&mut self, id: &AlarmId, alarm: &Alarm, lower: Priority) {
-        let notification = Notification {
-            alarm: id.clone(),
-            occurrence: alarm.occurrence,
-            transition: Transition::Cleared.as_str(),
-            state: State::Normal.to_string(),
-            priority: alarm.priority,
-            segments: self.alarm_segments(id, alarm),
-            text: self.notification_text(id, alarm, msg!(alarm_cleared), false),
-        };
-
-        let site = Arc::clone(&self.site);
-        let told = self.routes_for(&notification, alarm.raised);
-        for (route, spec) in &site.routes {
-            let would_miss_end = spec.resolved && spec.min_priority < lower;
-            if would_miss_end && told.contains(route) {
-                self.queue_notification(route, &notification);
-            }
-        }
-    }
-
-    fn needs_announcement(
-        &self,
-        alarm: &Alarm,
-        causes: &BTreeSet<String>,
-        priority: Priority,
-    ) -> bool {
-        let is_active = alarm.reported().active.is_some();
-        let is_more_urgent = priority < alarm.priority;
-
-        // An alarm from a lower feature level has announced its causes without storing them.
-        if is_active && alarm.causes.present.is_empty() {
-            return is_more_urgent;
-        }
-        if causes
-            .iter()
-            .any(|cause| alarm.is_new_cause(cause, self.time))
-        {
-            return true;
-        }
-
-        // A cause that chatters brings its priority back with it each time.
-        let has_returned_cause = is_active && !causes.is_subset(&alarm.causes.present);
-        is_more_urgent && !has_returned_cause
-    }
-
-    fn record_or_new(&self, id: &AlarmId, priority: Priority) -> Alarm {
-        self.alarms
-            .get(id)
-            .map_or_else(|| Alarm::new(priority), |stored| Alarm::clone(stored))
     }
 
     /// Stores an alarm's record. If `is_new`, it also announces a new occurrence.
@@ -210,4 +193,26 @@ impl Machine {
             effects.push(Effect::AlarmChanged { alarm: id.clone() });
         }
     }
+}
+
+fn needs_announcement(
+    now: Timestamp,
+    alarm: &Alarm,
+    causes: &BTreeSet<String>,
+    priority: Priority,
+) -> bool {
+    let is_active = alarm.reported().active.is_some();
+    let is_more_urgent = priority < alarm.priority;
+
+    // An alarm from a lower feature level has announced its causes without storing them.
+    if is_active && alarm.causes.present.is_empty() {
+        return is_more_urgent;
+    }
+    if causes.iter().any(|cause| alarm.is_new_cause(cause, now)) {
+        return true;
+    }
+
+    // A cause that chatters brings its priority back with it each time.
+    let has_returned_cause = is_active && !causes.is_subset(&alarm.causes.present);
+    is_more_urgent && !has_returned_cause
 }

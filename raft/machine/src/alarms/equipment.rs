@@ -1,6 +1,7 @@
 //! Finds the devices and the tags that an alarm concerns. Many alarms do not have them in their id,
 //! such as that of an interlock.
 
+use super::rules::interlock_of_alarm;
 use super::system::parts;
 use crate::Machine;
 use labkeeper_model::system_alarm::Subject;
@@ -10,7 +11,7 @@ use std::collections::BTreeSet;
 impl Machine {
     /// Returns an alarm's own tag, or the outputs that it is about.
     pub fn alarm_tags(&self, id: &AlarmId) -> Vec<TagPath> {
-        if let Some(interlock) = self.interlock_of_alarm(id) {
+        if let Some(interlock) = interlock_of_alarm(&self.site, id) {
             return interlock.tags.clone();
         }
         let Some((kind, subject)) = parts(id) else {

@@ -4,22 +4,26 @@
 //! The recipient of such a route keeps an incident open until it is told of the end. It must
 //! therefore also learn of an alarm that ends while it is hidden, or that is removed.
 
-use crate::Machine;
-use crate::notifications::Notification;
+use super::announce::notification_text;
+use crate::context::Context;
+use crate::notifications::{Notification, Outbox};
 use labkeeper_alarm::{Alarm, State, Transition};
 use labkeeper_model::site::{IncidentState, RouteSpec};
-use labkeeper_model::{AlarmId, msg};
+use labkeeper_model::{AlarmId, Name, msg};
+use std::collections::BTreeSet;
 
-impl Machine {
+impl Outbox {
     /// Handles a transition that no other route is told of.
     pub(super) fn update_incidents(
         &mut self,
+        context: &Context,
+        segments: &BTreeSet<Name>,
         id: &AlarmId,
         alarm: &Alarm,
         transition: Transition,
         occurrence: u64,
     ) {
-        if !self.site.routes.values().any(has_incidents) {
+        if !context.site.routes.values().any(has_incidents) {
             return;
         }
 
@@ -45,13 +49,13 @@ impl Machine {
             transition: transition.as_str(),
             state: state.to_string(),
             priority: alarm.priority,
-            segments: self.alarm_segments(id, alarm),
-            text: self.notification_text(id, alarm, text, false),
+            segments: segments.clone(),
+            text: notification_text(context, id, alarm, text, false),
         };
         if transition == Transition::Ack {
-            self.notify_told_routes(&notification, alarm.raised, takes_acknowledgements);
+            self.notify_told_routes(context, &notification, alarm.raised, takes_acknowledgements);
         } else {
-            self.notify_told_routes(&notification, alarm.raised, has_incidents);
+            self.notify_told_routes(context, &notification, alarm.raised, has_incidents);
         }
     }
 }

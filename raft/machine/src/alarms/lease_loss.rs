@@ -104,7 +104,7 @@ impl Machine {
                 continue;
             };
             // The same text means that the report was retried.
-            if self.active_message(&id) == Some(&alarm_text) {
+            if self.alarms.active_message(&id) == Some(&alarm_text) {
                 continue;
             }
 

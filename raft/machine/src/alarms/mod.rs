@@ -16,6 +16,7 @@
 //! **Bounded.** Each configured or system alarm that has ever left the normal state has at most one
 //! record. The journal and the list of floods have their own limits.
 
+mod announce;
 mod causes;
 mod equipment;
 mod flood;
@@ -37,6 +38,7 @@ mod urgency;
 mod view;
 mod voter_replaced;
 
+pub(crate) use announce::repeat_notification;
 pub use flood::{FLOODS_MAX, Flood, FloodArea, Floods};
 pub use journal::{JOURNAL_MAX, JournalEntry};
 pub use labkeeper_alarm::CAUSES_MAX;
@@ -45,24 +47,18 @@ pub use owner::OWNER_REPORTS_MAX;
 pub use quorum_loss::COMMIT_GAP_MAX;
 pub use report::{CONDITION_REPORTS_MAX, ConditionReport, TAKEOVER_GRACE};
 pub use rules::ConfiguredAlarm;
+pub(crate) use rules::{interlock_alarm_priority, is_field_alarm, is_permanent_alarm};
 pub use store::Alarms;
 pub use system::{SYSTEM_REPORTS_MAX, UNKNOWN_OUTCOME_ALARMS_MAX};
 pub use system_report::SystemReport;
 
-use crate::notifications::{Notification, REPEAT_TRANSITION};
+use crate::Machine;
+use crate::context::Context;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::MESSAGE_LEN_MAX;
-use crate::{FeatureLevel, Machine};
-use labkeeper_alarm::{Alarm, Event, JournalRow, Refusal, Transition};
-use labkeeper_model::message::Argument;
-use labkeeper_model::{
-    AlarmId, CommandId, Epoch, Message, NodeId, SessionId, TagPath, Timestamp, Value, msg,
-};
+use labkeeper_alarm::{Alarm, Event, JournalRow, Refusal, Rules, Transition};
+use labkeeper_model::{AlarmId, CommandId, Epoch, Message, NodeId, SessionId, TagPath, Timestamp};
 use std::sync::Arc;
-
-/// The smallest reading that a notification gives without an exponent. The zeros of a pressure such
-/// as 0.00000002 mbar are easy to miscount.
-const PLAIN_READING_MIN: f64 = 1e-3;
 
 /// The alarm reports that nodes send.
 #[derive(Clone, Debug, PartialEq)]
@@ -109,19 +105,77 @@ pub enum AlarmCommand {
     ReportFailedStop { tag: TagPath, cause: String },
 }
 
-impl Machine {
+impl Alarms {
+    /// Returns an alarm as an event leaves it, with the rows for the journal; `None` if the event
+    /// changes nothing. It stores neither.
+    fn step(
+        &self,
+        context: &Context,
+        id: &AlarmId,
+        rules: &Rules,
+        event: Event,
+    ) -> Result<Option<(Alarm, Vec<JournalRow>)>, Refusal> {
+        let mut alarm = self.record_or_new(id, rules.priority);
+        let outcome = match event {
+            // An owner may send a report again. `apply_report` ignores such a duplicate.
+            Event::Report { at, report } if is_field_alarm(&context.site, id) => {
+                alarm.apply_report(rules, context.time, at, report)
+            }
+            event => alarm.step(rules, context.time, event)?,
+        };
+
+        let is_unchanged = match self.get(id) {
+            Some(stored) => **stored == alarm,
+            None => alarm == Alarm::new(rules.priority),
+        };
+        Ok((!is_unchanged).then_some((alarm, outcome.rows)))
+    }
+
+    /// Appends a row to the journal, and counts an announced alarm for the floods.
+    fn write_journal_row(
+        &mut self,
+        context: &Context,
+        id: &AlarmId,
+        alarm: &Alarm,
+        row: JournalRow,
+    ) {
+        if row.announced && row.transition == Transition::Raised {
+            self.count_for_flood(id, context.time);
+        }
+
+        let text = row_text(alarm, &row);
+        let entry = JournalEntry {
+            number: self.journal.next_number(),
+            log_index: context.applied,
+            time: context.time,
+            alarm: id.clone(),
+            occurrence: row.occurrence,
+            transition: row.transition,
+            state: row.state,
+            priority: alarm.priority,
+            severity: alarm.max_severity,
+            value: alarm.value.clone(),
+            announced: row.announced,
+            actor: row.by.actor,
+            text: context.stored(text, MESSAGE_LEN_MAX),
+        };
+        self.journal.push(entry);
+    }
+
     /// Adds `count` to the occurrence number of every alarm that has occurred.
     pub(crate) fn skip_occurrences(&mut self, count: u64) {
-        for (id, mut alarm) in self.alarms.records().clone() {
+        for (id, mut alarm) in self.records().clone() {
             if alarm.occurrence == 0 {
                 continue;
             }
 
             Arc::make_mut(&mut alarm).occurrence = alarm.occurrence.saturating_add(count);
-            self.alarms.insert(id, alarm);
+            self.insert(id, alarm);
         }
     }
+}
 
+impl Machine {
     pub(crate) fn alarms_command(
         &mut self,
         command: AlarmCommand,
@@ -184,35 +238,27 @@ impl Machine {
             return Ok(false);
         };
 
-        let stored = self.alarms.get(id);
-        let mut alarm =
-            stored.map_or_else(|| Alarm::new(rules.priority), |stored| Alarm::clone(stored));
-        let outcome = match event {
-            // An owner may send a report again. `apply_report` ignores such a duplicate.
-            Event::Report { at, report } if self.is_field_alarm(id) => {
-                alarm.apply_report(&rules, self.time, at, report)
-            }
-            event => alarm.step(&rules, self.time, event)?,
+        let context = self.context();
+        let Some((mut alarm, rows)) = self.alarms.step(&context, id, &rules, event)? else {
+            return Ok(false);
         };
 
-        let unchanged = stored.map_or_else(
-            || alarm == Alarm::new(rules.priority),
-            |stored| **stored == alarm,
-        );
-        if unchanged {
-            return Ok(false);
-        }
-
+        let stored = self.alarms.get(id);
         let was_active = stored.is_some_and(|stored| stored.condition.is_active());
         let is_active = alarm.condition.is_active();
         let raised = alarm.raised;
         self.record_segments(id, &mut alarm, was_active);
-        for row in outcome.rows {
-            self.update_repeats(id, &alarm, row.announced);
-            self.write_journal_row(id, &alarm, row);
+
+        let segments = self.alarm_segments(id, &alarm);
+        for row in rows {
+            self.notifications
+                .update_repeats(&context, id, &alarm, row.announced);
+            self.notifications
+                .announce(&context, &segments, id, &alarm, &row);
+            self.alarms.write_journal_row(&context, id, &alarm, row);
         }
 
-        if alarm.is_idle() && !self.is_permanent_alarm(id) {
+        if alarm.is_idle() && !is_permanent_alarm(&self.site, &self.nodes, id) {
             self.alarms.remove(id);
         } else {
             self.alarms.insert(id.clone(), Arc::new(alarm));
@@ -225,137 +271,17 @@ impl Machine {
 
         Ok(true)
     }
+}
 
-    /// Appends a row to the journal, and queues the notifications for it.
-    fn write_journal_row(&mut self, id: &AlarmId, alarm: &Alarm, row: JournalRow) {
-        let is_raising = matches!(
-            row.transition,
-            Transition::Raised | Transition::Escalated | Transition::ReAlarm
-        );
-        let text = if row.by.text.as_stored().is_empty() && is_raising {
-            alarm.text.clone()
-        } else {
-            row.by.text
-        };
-
-        let is_cleared = matches!(
-            row.transition,
-            Transition::Cleared | Transition::ClearedLatched
-        );
-        let is_for_resolved_routes =
-            alarm.is_shown() && (is_cleared || row.transition == Transition::Raised);
-        let is_sent = row.announced
-            || (is_for_resolved_routes && self.site.routes.values().any(|route| route.resolved));
-        if is_sent {
-            let notification = Notification {
-                alarm: id.clone(),
-                occurrence: row.occurrence,
-                transition: row.transition.as_str(),
-                state: row.state.to_string(),
-                priority: alarm.priority,
-                segments: self.alarm_segments(id, alarm),
-                text: if is_cleared {
-                    self.notification_text(id, alarm, msg!(alarm_cleared), false)
-                } else {
-                    self.notification_text(id, alarm, text.clone(), true)
-                },
-            };
-            if row.announced {
-                self.notify(&notification);
-            } else {
-                self.notify_told_routes(&notification, alarm.raised, |route| route.resolved);
-            }
-        } else {
-            self.update_incidents(id, alarm, row.transition, row.occurrence);
-        }
-
-        if row.announced && row.transition == Transition::Raised {
-            self.alarms.count_for_flood(id, self.time);
-        }
-
-        let entry = JournalEntry {
-            number: self.alarms.journal.next_number(),
-            log_index: self.applied,
-            time: self.time,
-            alarm: id.clone(),
-            occurrence: row.occurrence,
-            transition: row.transition,
-            state: row.state,
-            priority: alarm.priority,
-            severity: alarm.max_severity,
-            value: alarm.value.clone(),
-            announced: row.announced,
-            actor: row.by.actor,
-            text: self.stored(text, MESSAGE_LEN_MAX),
-        };
-        self.alarms.journal.push(entry);
-    }
-
-    /// Returns the notification that repeats an unacknowledged alarm.
-    pub(crate) fn repeat_notification(&self, id: &AlarmId, alarm: &Alarm) -> Notification {
-        let is_active = alarm.condition.is_active();
-        let mut text = if is_active {
-            msg!(repeat_of_active_alarm)
-        } else {
-            msg!(repeat_of_ended_alarm)
-        };
-        if !alarm.text.as_stored().is_empty() {
-            text = Message::join([text, alarm.text.clone()], ": ");
-        }
-
-        Notification {
-            alarm: id.clone(),
-            occurrence: alarm.occurrence,
-            transition: REPEAT_TRANSITION,
-            state: alarm.state().to_string(),
-            priority: alarm.priority,
-            segments: self.alarm_segments(id, alarm),
-            text: self.notification_text(id, alarm, text, is_active),
-        }
-    }
-
-    fn needs_exponent(&self, reading: f64) -> bool {
-        let is_small = reading != 0.0 && reading.abs() < PLAIN_READING_MIN;
-        is_small && self.feature_level >= FeatureLevel::Five
-    }
-
-    /// Returns the text of a notification: the alarm id, the reading, `text`, and the configured
-    /// guidance if `with_guidance` is set.
-    fn notification_text(
-        &self,
-        id: &AlarmId,
-        alarm: &Alarm,
-        text: Message,
-        with_guidance: bool,
-    ) -> Message {
-        let configured = self.configured_alarm(id);
-        let tag = configured.as_ref().map(|configured| configured.tag);
-        let unit = tag.map_or("", |tag| tag.unit.as_str());
-        let has_bounds = tag.is_some_and(|tag| tag.range_bounds().next().is_some());
-
-        let value = alarm.value.as_ref().map(|value| match value {
-            // A number that is beyond its instrument's range is given in words, without a unit.
-            Value::Text(side) if has_bounds => side.clone(),
-            Value::F64(number) if self.needs_exponent(*number) => {
-                crate::text::with_unit(&format!("{number:e}"), unit)
-            }
-            _ => crate::text::with_unit(&crate::text::tag_value(tag, value), unit),
-        });
-
-        let action = configured
-            .map(|configured| configured.spec.guidance.action.clone())
-            .filter(|action| with_guidance && !action.is_empty());
-        let text = Some(text).filter(|text| !text.as_stored().is_empty());
-
-        let parts = [
-            Some(id.to_message()),
-            value.map(Message::from),
-            text,
-            action.map(Message::from),
-        ];
-        self.stored(
-            Message::join(parts.into_iter().flatten(), ": "),
-            MESSAGE_LEN_MAX,
-        )
+/// Returns a row's text. A row without one that raises the alarm gets the alarm's text.
+fn row_text(alarm: &Alarm, row: &JournalRow) -> Message {
+    let is_raising = matches!(
+        row.transition,
+        Transition::Raised | Transition::Escalated | Transition::ReAlarm
+    );
+    if row.by.text.as_stored().is_empty() && is_raising {
+        alarm.text.clone()
+    } else {
+        row.by.text.clone()
     }
 }

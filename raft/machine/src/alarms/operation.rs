@@ -1,6 +1,7 @@
 //! Operators' actions on alarms. Each gets its response at once, and each that changes the alarm is
 //! audited.
 
+use super::Alarms;
 use crate::audit::AuditEvent;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
@@ -30,6 +31,13 @@ pub enum AlarmOp {
     Comment,
 }
 
+impl Alarms {
+    fn state_name(&self, alarm: &AlarmId) -> String {
+        self.get(alarm)
+            .map_or_else(|| "normal".to_owned(), |alarm| alarm.state().to_string())
+    }
+}
+
 impl Machine {
     pub(crate) fn alarm_op(
         &mut self,
@@ -53,12 +61,12 @@ impl Machine {
             ));
         }
 
-        let before = self.alarm_state_name(alarm);
+        let before = self.alarms.state_name(alarm);
         let changed = self
             .apply_alarm_event(alarm, event, effects)
             .map_err(|refusal| to_rejection(alarm, &refusal))?;
         if changed {
-            let after = self.alarm_state_name(alarm);
+            let after = self.alarms.state_name(alarm);
             let detail = joined!(description, ": ", before, " -> ", after);
             let audit_event = AuditEvent {
                 actor: &by.actor,
@@ -67,16 +75,11 @@ impl Machine {
                 detail,
                 reason: by.text.as_stored(),
             };
-            self.audit_change(audit_event, &before, &after);
+            self.audit
+                .write_change(&self.context(), audit_event, &before, &after);
         }
 
         Ok(Reply::Done)
-    }
-
-    fn alarm_state_name(&self, alarm: &AlarmId) -> String {
-        self.alarms
-            .get(alarm)
-            .map_or_else(|| "normal".to_owned(), |alarm| alarm.state().to_string())
     }
 }
 

@@ -8,6 +8,7 @@
 use super::SystemReport;
 use super::system::parts;
 use crate::Machine;
+use crate::context::Context;
 use crate::reply::{Effect, Rejection, Reply};
 use labkeeper_alarm::Ack;
 use labkeeper_model::system_alarm::RaisedBy;
@@ -19,7 +20,7 @@ pub const OWNER_REPORTS_MAX: usize = 100;
 impl Machine {
     /// Returns the text of an owner's alarm while it is active.
     pub fn owner_alarm_text(&self, kind: SystemAlarm, subject: &Name) -> Option<&str> {
-        self.active_text(&kind.id(subject))
+        self.alarms.active_text(&kind.id(subject))
     }
 
     /// Returns whether an owner's alarm is active and acknowledged.
@@ -34,10 +35,10 @@ impl Machine {
     pub fn owner_alarm_change(&self, segment: &str, wanted: &SystemReport) -> Option<SystemReport> {
         let report = wanted.clone().for_level(self.feature_level);
         let has_new_text =
-            report.active && self.active_text(&report.alarm) != Some(report.text.as_str());
+            report.active && self.alarms.active_text(&report.alarm) != Some(report.text.as_str());
 
         let is_due = has_new_text || self.changes_alarm_state(&report);
-        (is_due && self.is_owner_alarm_of(segment, &report.alarm)).then_some(report)
+        (is_due && is_owner_alarm_of(&self.context(), segment, &report.alarm)).then_some(report)
     }
 
     pub(super) fn report_owner_alarms(
@@ -58,7 +59,7 @@ impl Machine {
 
         let mut refused: u32 = 0;
         for report in reports {
-            if self.is_owner_alarm_of(segment, &report.alarm) {
+            if is_owner_alarm_of(&self.context(), segment, &report.alarm) {
                 self.mark_lost_positions(&report);
                 self.apply_system_report(report, effects);
             } else {
@@ -84,18 +85,18 @@ impl Machine {
             }
         }
     }
+}
 
-    fn is_owner_alarm_of(&self, segment: &str, id: &AlarmId) -> bool {
-        let Some((kind, subject)) = parts(id) else {
-            return false;
-        };
+fn is_owner_alarm_of(context: &Context, segment: &str, id: &AlarmId) -> bool {
+    let Some((kind, subject)) = parts(id) else {
+        return false;
+    };
 
-        kind.raised_by() == RaisedBy::Owner
-            && self.feature_level.has_alarm(kind)
-            && self
-                .site
-                .devices
-                .get(subject)
-                .is_some_and(|device| device.segment.as_str() == segment)
-    }
+    kind.raised_by() == RaisedBy::Owner
+        && context.feature_level.has_alarm(kind)
+        && context
+            .site
+            .devices
+            .get(subject)
+            .is_some_and(|device| device.segment.as_str() == segment)
 }

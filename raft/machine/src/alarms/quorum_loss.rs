@@ -20,6 +20,7 @@
 //! Clock skew has its own alarm.
 
 use super::system;
+use crate::ownership::session::Sessions;
 use crate::reply::Effect;
 use crate::state::Session;
 use crate::text::{date_and_time, duration, time_of_day};
@@ -32,21 +33,11 @@ use std::time::Duration;
 /// alarm.
 pub const COMMIT_GAP_MAX: Duration = Duration::from_secs(5);
 
-impl Machine {
-    /// Returns the time since which no session could be renewed, as of `now`. `None` if the gap is
-    /// too short to count, or if the site is shut down.
-    pub fn no_quorum_since(&self, now: Timestamp) -> Option<Timestamp> {
-        // A planned stop can be the last entry before the quorum is lost. The site is not shut down
-        // while another session is alive.
-        let (newest, is_planned_stop) = self.commit_gap(now)?;
-        let is_shut_down = is_planned_stop && !self.sessions.values().any(|session| session.alive);
-        if is_shut_down { None } else { Some(newest) }
-    }
-
+impl Sessions {
     /// Returns the time of the last session activity if that is too long ago, and whether the
     /// activity was a planned stop.
     fn commit_gap(&self, now: Timestamp) -> Option<(Timestamp, bool)> {
-        self.sessions
+        self.by_node()
             .values()
             .map(last_activity)
             .max()
@@ -55,14 +46,30 @@ impl Machine {
 
     /// Returns the start of the outage that this command ends, if the command opens or renews a
     /// session.
-    pub(crate) fn outage_ended_by(&self, command: &LogCommand) -> Option<Timestamp> {
+    pub(crate) fn outage_ended_by(
+        &self,
+        now: Timestamp,
+        command: &LogCommand,
+    ) -> Option<Timestamp> {
         let is_activity = matches!(
             command,
             LogCommand::OpenSession { .. } | LogCommand::RenewSession { .. }
         );
-        let (newest, is_planned_stop) = self.commit_gap(self.time)?;
+        let (newest, is_planned_stop) = self.commit_gap(now)?;
 
         (is_activity && !is_planned_stop).then_some(newest)
+    }
+}
+
+impl Machine {
+    /// Returns the time since which no session could be renewed, as of `now`. `None` if the gap is
+    /// too short to count, or if the site is shut down.
+    pub fn no_quorum_since(&self, now: Timestamp) -> Option<Timestamp> {
+        // A planned stop can be the last entry before the quorum is lost. The site is not shut down
+        // while another session is alive.
+        let (newest, is_planned_stop) = self.sessions.commit_gap(now)?;
+        let is_shut_down = is_planned_stop && self.sessions.alive().next().is_none();
+        if is_shut_down { None } else { Some(newest) }
     }
 
     /// Raises and clears the alarm for an outage that has just ended.

@@ -1,8 +1,10 @@
 //! Applies owners' reports of alarm conditions, and handles the effects of takeovers and
 //! configuration changes on alarms.
 
-use super::JournalEntry;
+use super::rules::{comm_fault_device, is_field_alarm, is_permanent_alarm};
+use super::{Alarms, JournalEntry};
 use crate::Machine;
+use crate::context::Context;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{MESSAGE_LEN_MAX, VALUE_LEN_MAX, truncate};
 use labkeeper_alarm::{Alarm, AlarmReport, Condition, Event, State, Transition};
@@ -29,6 +31,38 @@ pub struct ConditionReport {
     pub report: AlarmReport,
 }
 
+impl Alarms {
+    fn remove_unconfigured(
+        &mut self,
+        context: &Context,
+        id: &AlarmId,
+        alarm: &Alarm,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.remove(id);
+        if alarm.state() != State::Normal || alarm.condition != Condition::Normal {
+            let entry = JournalEntry {
+                number: self.journal.next_number(),
+                log_index: context.applied,
+                time: context.time,
+                alarm: id.clone(),
+                occurrence: alarm.occurrence,
+                transition: Transition::Removed,
+                state: State::Normal,
+                priority: alarm.priority,
+                severity: alarm.max_severity,
+                value: alarm.value.clone(),
+                announced: false,
+                actor: String::new(),
+                text: context.stored(msg!(alarm_removed), MESSAGE_LEN_MAX),
+            };
+            self.journal.push(entry);
+        }
+
+        effects.push(Effect::AlarmChanged { alarm: id.clone() });
+    }
+}
+
 impl Machine {
     pub(super) fn report_conditions(
         &mut self,
@@ -52,7 +86,10 @@ impl Machine {
         let is_owner = self.require_owner(node, segment, epoch).is_ok();
         let mut refused: u32 = 0;
         for report in reports {
-            if is_owner && report.alarm.area() == segment && self.is_field_alarm(&report.alarm) {
+            if is_owner
+                && report.alarm.area() == segment
+                && is_field_alarm(&self.site, &report.alarm)
+            {
                 self.apply_condition_report(segment, epoch, report, effects);
             } else {
                 // Bounded by the number of reports.
@@ -78,7 +115,7 @@ impl Machine {
             AlarmReport::Active { .. } | AlarmReport::Chattering { .. }
         );
         if may_raise
-            && self.comm_fault_device(&alarm).is_some()
+            && comm_fault_device(&self.site, &alarm).is_some()
             && let Some(until) = self.takeover_grace_until(segment, epoch)
         {
             let _ = self.apply_alarm_event(&alarm, Event::TakeoverBegan { until }, effects);
@@ -130,8 +167,19 @@ impl Machine {
             };
 
             let needs_config = id.area() != "system";
-            if needs_config && !self.is_permanent_alarm(&id) {
-                self.remove_alarm(&id, &stored, effects);
+            if needs_config && !is_permanent_alarm(&self.site, &self.nodes, &id) {
+                let context = self.context();
+                let segments = self.alarm_segments(&id, &stored);
+                self.notifications.update_incidents(
+                    &context,
+                    &segments,
+                    &id,
+                    &stored,
+                    Transition::Removed,
+                    stored.occurrence,
+                );
+                self.alarms
+                    .remove_unconfigured(&context, &id, &stored, effects);
             } else if let Some(rules) = self.alarm_rules(&id) {
                 let mut alarm = Alarm::clone(&stored);
                 alarm.apply_rules(&rules);
@@ -141,31 +189,6 @@ impl Machine {
                 }
             }
         }
-    }
-
-    fn remove_alarm(&mut self, id: &AlarmId, alarm: &Alarm, effects: &mut Vec<Effect>) {
-        self.update_incidents(id, alarm, Transition::Removed, alarm.occurrence);
-        self.alarms.remove(id);
-        if alarm.state() != State::Normal || alarm.condition != Condition::Normal {
-            let entry = JournalEntry {
-                number: self.alarms.journal.next_number(),
-                log_index: self.applied,
-                time: self.time,
-                alarm: id.clone(),
-                occurrence: alarm.occurrence,
-                transition: Transition::Removed,
-                state: State::Normal,
-                priority: alarm.priority,
-                severity: alarm.max_severity,
-                value: alarm.value.clone(),
-                announced: false,
-                actor: String::new(),
-                text: self.stored(msg!(alarm_removed), MESSAGE_LEN_MAX),
-            };
-            self.alarms.journal.push(entry);
-        }
-
-        effects.push(Effect::AlarmChanged { alarm: id.clone() });
     }
 }
 

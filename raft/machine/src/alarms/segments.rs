@@ -4,11 +4,13 @@
 //! The id of a tag's or device's own alarm starts with its segment. From feature level 5 on, the
 //! alarms of interlocks and the system alarms belong to the segments of their subject.
 
+use super::rules::interlock_of_alarm;
 use super::system::parts;
 use crate::outage::Work;
 use crate::restores::RestoreState;
 use crate::{FeatureLevel, Machine};
 use labkeeper_alarm::Alarm;
+use labkeeper_model::site::SiteSpec;
 use labkeeper_model::system_alarm::Subject;
 use labkeeper_model::{AlarmId, Name, TagPath};
 use std::collections::BTreeSet;
@@ -16,7 +18,7 @@ use std::collections::BTreeSet;
 impl Machine {
     /// Returns the segments of an alarm. An alarm about a node or the whole site has none.
     pub fn alarm_segments(&self, id: &AlarmId, alarm: &Alarm) -> BTreeSet<Name> {
-        if let Some(segment) = self.configured_segment(id.area()) {
+        if let Some(segment) = configured_segment(&self.site, id.area()) {
             return BTreeSet::from([segment]);
         }
 
@@ -53,32 +55,15 @@ impl Machine {
         }
 
         match parts(id).map(|(kind, subject)| (kind.subject(), subject)) {
-            Some((Subject::Segment, segment)) => {
-                self.configured_segment(segment).into_iter().collect()
-            }
+            Some((Subject::Segment, segment)) => configured_segment(&self.site, segment)
+                .into_iter()
+                .collect(),
             Some((Subject::Device | Subject::Program, device)) => {
-                self.segment_of_device(device).into_iter().collect()
+                segment_of_device(&self.site, device).into_iter().collect()
             }
-            None if self.interlock_of_alarm(id).is_none() => BTreeSet::new(),
-            _ => self.segments_of_tags(&self.alarm_tags(id)),
+            None if interlock_of_alarm(&self.site, id).is_none() => BTreeSet::new(),
+            _ => segments_of_tags(&self.site, &self.alarm_tags(id)),
         }
-    }
-
-    /// Looks each tag's device up, because it may have moved since the path was stored.
-    fn segments_of_tags<'a>(&self, tags: impl IntoIterator<Item = &'a TagPath>) -> BTreeSet<Name> {
-        tags.into_iter()
-            .filter_map(|tag| self.segment_of_device(tag.device()))
-            .collect()
-    }
-
-    fn segment_of_device(&self, device: &str) -> Option<Name> {
-        Some(self.site.devices.get(device)?.segment.clone())
-    }
-
-    fn configured_segment(&self, segment: &str) -> Option<Name> {
-        Name::new(segment)
-            .ok()
-            .filter(|_| self.has_segment(segment))
     }
 
     /// Returns the tags of the newest failed restore of a preset.
@@ -99,4 +84,24 @@ impl Machine {
             .flat_map(|(work, _)| self.tags_used_by(work))
             .collect()
     }
+}
+
+/// Looks each tag's device up, because it may have moved since the path was stored.
+fn segments_of_tags<'a>(
+    site: &SiteSpec,
+    tags: impl IntoIterator<Item = &'a TagPath>,
+) -> BTreeSet<Name> {
+    tags.into_iter()
+        .filter_map(|tag| segment_of_device(site, tag.device()))
+        .collect()
+}
+
+fn segment_of_device(site: &SiteSpec, device: &str) -> Option<Name> {
+    Some(site.devices.get(device)?.segment.clone())
+}
+
+fn configured_segment(site: &SiteSpec, segment: &str) -> Option<Name> {
+    Name::new(segment)
+        .ok()
+        .filter(|_| site.segments.contains_key(segment))
 }

@@ -4,6 +4,7 @@
 use super::flood::Floods;
 use super::journal::{Journal, JournalEntry};
 use labkeeper_alarm::Alarm;
+use labkeeper_model::site::Priority;
 use labkeeper_model::{AlarmId, SystemAlarm, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -64,6 +65,12 @@ impl Alarms {
 
     pub(super) fn get(&self, id: &AlarmId) -> Option<&Arc<Alarm>> {
         self.records.get(id)
+    }
+
+    /// Returns whether the latest report about an alarm was of an active condition.
+    pub(super) fn is_reported_active(&self, id: &AlarmId) -> bool {
+        self.get(id)
+            .is_some_and(|alarm| alarm.reported().active.is_some())
     }
 
     /// Returns the ids of the records that start with `prefix`, which ends with a slash.
@@ -130,5 +137,10 @@ impl Alarms {
             .filter_map(|(id, alarm)| Some((alarm.due?, id.clone())))
             .collect();
         due == self.due
+    }
+
+    pub(super) fn record_or_new(&self, id: &AlarmId, priority: Priority) -> Alarm {
+        self.get(id)
+            .map_or_else(|| Alarm::new(priority), |stored| Alarm::clone(stored))
     }
 }

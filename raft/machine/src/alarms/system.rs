@@ -5,13 +5,18 @@
 //! actors, restores, runs, outages and the logbook are raised by their own modules. So are those
 //! that a segment's owner reports (`owner` and `lease_loss`).
 
-use super::SystemReport;
 use super::health::is_health_alarm;
+use super::publish::is_publisher_alarm;
+use super::view::tag_alarm_ids;
+use super::voter_replaced::replaced_voter;
+use super::{Alarms, SystemReport};
+use crate::cluster::nodes::Nodes;
+use crate::context::Context;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{MESSAGE_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine, NoFailover};
 use labkeeper_alarm::{Alarm, AlarmReport, Event, Quality, Rules};
-use labkeeper_model::site::Priority;
+use labkeeper_model::site::{Priority, SiteSpec};
 use labkeeper_model::system_alarm::{Options, RaisedBy};
 use labkeeper_model::{
     AlarmId, CommandId, CommandState, ErrorCode, Message, Name, NodeId, SessionId, SystemAlarm, msg,
@@ -49,6 +54,37 @@ pub(super) fn rules(id: &AlarmId, priority: Priority) -> Rules {
     }
 }
 
+impl Alarms {
+    /// Stores the priority, text and rules with which an internal alarm is raised or cleared.
+    fn prepare_record(
+        &mut self,
+        context: &Context,
+        alarm: &AlarmId,
+        active: bool,
+        priority: Priority,
+        text: Message,
+    ) {
+        let stored = self.get(alarm);
+
+        // The routes that were told of a system alarm must also be told of its end.
+        let keeps_priority =
+            !active && context.feature_level >= FeatureLevel::Five && alarm.system_kind().is_some();
+        let priority = match stored {
+            Some(stored) if keeps_priority => stored.priority,
+            _ => priority,
+        };
+
+        let rules = self.internal_rules(&context.site, alarm, Some(priority));
+        let mut record = stored.map_or_else(|| Alarm::new(priority), |stored| Alarm::clone(stored));
+        if active {
+            record.text = context.stored(text, MESSAGE_LEN_MAX);
+        }
+        record.causes.set(BTreeSet::new(), context.time);
+        record.apply_rules(&rules);
+        self.insert(alarm.clone(), Arc::new(record));
+    }
+}
+
 impl Machine {
     /// Raises or clears an alarm that the state machine detects itself, such as a tripped
     /// interlock. It is level-triggered: setting the same state twice changes nothing.
@@ -60,30 +96,14 @@ impl Machine {
         text: impl Into<Message>,
         effects: &mut Vec<Effect>,
     ) {
-        let stored = self.alarms.get(alarm);
-        let is_active = stored.is_some_and(|stored| stored.reported().active.is_some());
-        if is_active == active {
+        if self.alarms.is_reported_active(alarm) == active {
             return;
         }
 
-        // The routes that were told of a system alarm must also be told of its end.
-        let keeps_priority =
-            !active && self.feature_level >= FeatureLevel::Five && alarm.system_kind().is_some();
-        let priority = match stored {
-            Some(stored) if keeps_priority => stored.priority,
-            _ => priority,
-        };
-
-        // Store the record first, so that it has its priority and its text even before the first
+        // The record comes first, so that it has its priority and its text even before the first
         // occurrence.
-        let rules = self.internal_rules(alarm, Some(priority));
-        let mut record = stored.map_or_else(|| Alarm::new(priority), |stored| Alarm::clone(stored));
-        if active {
-            record.text = self.stored(text, MESSAGE_LEN_MAX);
-        }
-        record.causes.set(BTreeSet::new(), self.time);
-        record.apply_rules(&rules);
-        self.alarms.insert(alarm.clone(), Arc::new(record));
+        self.alarms
+            .prepare_record(&self.context(), alarm, active, priority, text.into());
 
         let report = if active {
             AlarmReport::Active {
@@ -104,24 +124,10 @@ impl Machine {
         );
     }
 
-    /// Returns whether this is a system alarm about an existing node or segment, or about the
-    /// site's quorum.
-    pub(super) fn is_permanent_system_alarm(&self, id: &AlarmId) -> bool {
-        match parts(id) {
-            Some((SystemAlarm::NodeLost, node)) => self.node_by_name(node).is_some(),
-            Some((SystemAlarm::NoOwner | SystemAlarm::NoFailover, segment)) => {
-                self.has_segment(segment)
-            }
-            Some((SystemAlarm::NoQuorum, _)) => true,
-            _ => false,
-        }
-    }
-
     /// Returns whether a node reports that its disk is too slow for its lease.
     pub fn has_slow_disk(&self, node: &Name) -> bool {
         self.alarms
-            .get(&SystemAlarm::SlowDisk.id(node))
-            .is_some_and(|alarm| alarm.reported().active.is_some())
+            .is_reported_active(&SystemAlarm::SlowDisk.id(node))
     }
 
     /// Clears the alarms that nodes have reported about themselves. This is needed when all nodes
@@ -230,7 +236,7 @@ impl Machine {
     /// Clears the alarms of this kind whose node or segment was removed from the site.
     fn clear_orphaned_alarms(&mut self, kind: SystemAlarm, effects: &mut Vec<Effect>) {
         for alarm in self.alarms.ids_of_kind(kind) {
-            if !self.is_permanent_system_alarm(&alarm) {
+            if !is_permanent_system_alarm(&self.site, &self.nodes, &alarm) {
                 self.set_internal_alarm(&alarm, false, priority(&alarm), "", effects);
             }
         }
@@ -304,7 +310,7 @@ impl Machine {
             .collect();
 
         for segment in unowned {
-            for alarm in self.tag_alarm_ids(&segment) {
+            for alarm in tag_alarm_ids(&self.site, &segment) {
                 let Some(stored) = self
                     .alarm(&alarm)
                     .filter(|stored| stored.quality == Quality::Good)
@@ -363,25 +369,6 @@ impl Machine {
         }
     }
 
-    /// Returns whether a node may send a `ReportSystem` about an alarm.
-    fn may_report(&self, node: &str, alarm: &AlarmId) -> bool {
-        let Some((kind, subject)) = parts(alarm) else {
-            return false;
-        };
-        if !self.feature_level.has_alarm(kind) {
-            return false;
-        }
-
-        match kind.raised_by() {
-            RaisedBy::Node => subject == node || self.is_publisher_alarm(node, alarm),
-            RaisedBy::Leader if kind == SystemAlarm::VoterReplaced => {
-                self.replaced_voter(alarm).is_some()
-            }
-            RaisedBy::Leader => true,
-            RaisedBy::Machine | RaisedBy::Owner => false,
-        }
-    }
-
     pub(super) fn report_system(
         &mut self,
         node: NodeId,
@@ -389,7 +376,7 @@ impl Machine {
         reports: Vec<SystemReport>,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
-        self.live_session(node, session)?;
+        self.sessions.require_live(node, session)?;
         let name = self.node_name(node);
         if reports.len() > SYSTEM_REPORTS_MAX {
             return Err(Rejection::new(
@@ -401,7 +388,7 @@ impl Machine {
         // Every report is checked before any is applied, so a rejected command changes nothing.
         for SystemReport { alarm, text, .. } in &reports {
             check_len("the text", text, MESSAGE_LEN_MAX)?;
-            if !self.may_report(&name, alarm) {
+            if !may_report(&self.context(), &self.nodes, &name, alarm) {
                 return Err(Rejection::new(
                     ErrorCode::BadRequest,
                     msg!(alarm_not_reportable, name, alarm),
@@ -414,7 +401,7 @@ impl Machine {
             if is_health_alarm(alarm) {
                 self.report_health(report, effects);
             } else if report.active
-                && let Some(voter) = self.replaced_voter(alarm)
+                && let Some(voter) = replaced_voter(self.feature_level, &self.nodes, alarm)
             {
                 self.record_voter_replacement(alarm, voter, report.text, effects);
             } else if self.feature_level >= FeatureLevel::Five {
@@ -431,5 +418,37 @@ impl Machine {
         }
 
         Ok(Reply::Done)
+    }
+}
+
+/// Returns whether this is a system alarm about an existing node or segment, or about the
+/// site's quorum.
+pub(super) fn is_permanent_system_alarm(site: &SiteSpec, nodes: &Nodes, id: &AlarmId) -> bool {
+    match parts(id) {
+        Some((SystemAlarm::NodeLost, node)) => nodes.by_name(node).is_some(),
+        Some((SystemAlarm::NoOwner | SystemAlarm::NoFailover, segment)) => {
+            site.segments.contains_key(segment)
+        }
+        Some((SystemAlarm::NoQuorum, _)) => true,
+        _ => false,
+    }
+}
+
+/// Returns whether a node may send a `ReportSystem` about an alarm.
+fn may_report(context: &Context, nodes: &Nodes, node: &str, alarm: &AlarmId) -> bool {
+    let Some((kind, subject)) = parts(alarm) else {
+        return false;
+    };
+    if !context.feature_level.has_alarm(kind) {
+        return false;
+    }
+
+    match kind.raised_by() {
+        RaisedBy::Node => subject == node || is_publisher_alarm(context, node, alarm),
+        RaisedBy::Leader if kind == SystemAlarm::VoterReplaced => {
+            replaced_voter(context.feature_level, nodes, alarm).is_some()
+        }
+        RaisedBy::Leader => true,
+        RaisedBy::Machine | RaisedBy::Owner => false,
     }
 }

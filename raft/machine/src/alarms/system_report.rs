@@ -1,5 +1,6 @@
 //! A node's report about one system alarm.
 
+use super::Alarms;
 use crate::text::{MESSAGE_LEN_MAX, truncate};
 use crate::{FeatureLevel, Machine};
 use labkeeper_alarm::CAUSES_MAX;
@@ -63,11 +64,11 @@ impl SystemReport {
     }
 }
 
-impl Machine {
-    /// Returns an active system alarm as the report that would leave it unchanged.
-    pub fn recorded_report(&self, id: &AlarmId) -> Option<SystemReport> {
+impl Alarms {
+    /// See [`Machine::recorded_report`].
+    pub(crate) fn recorded_report(&self, id: &AlarmId) -> Option<SystemReport> {
         let text = self.active_text(id)?.to_owned();
-        let alarm = self.alarms.get(id)?;
+        let alarm = self.get(id)?;
 
         let report = SystemReport::new(id.clone(), true, text);
         Some(
@@ -77,9 +78,9 @@ impl Machine {
         )
     }
 
-    /// Returns whether a report would change more than the text of its alarm.
-    pub fn changes_alarm_state(&self, report: &SystemReport) -> bool {
-        let recorded = self.alarms.get(&report.alarm);
+    /// See [`Machine::changes_alarm_state`].
+    pub(crate) fn changes_alarm_state(&self, report: &SystemReport) -> bool {
+        let recorded = self.get(&report.alarm);
         let Some(alarm) = recorded.filter(|alarm| alarm.reported().active.is_some()) else {
             return report.active;
         };
@@ -89,5 +90,17 @@ impl Machine {
             || report
                 .priority
                 .is_some_and(|priority| priority != alarm.priority)
+    }
+}
+
+impl Machine {
+    /// Returns an active system alarm as the report that would leave it unchanged.
+    pub fn recorded_report(&self, id: &AlarmId) -> Option<SystemReport> {
+        self.alarms.recorded_report(id)
+    }
+
+    /// Returns whether a report would change more than the text of its alarm.
+    pub fn changes_alarm_state(&self, report: &SystemReport) -> bool {
+        self.alarms.changes_alarm_state(report)
     }
 }

@@ -1,6 +1,7 @@
 //! Makes a fault that blinds a whole segment as urgent as the alarms of that segment.
 
 use super::system;
+use super::view::tag_alarm_ids;
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::Priority;
 use labkeeper_model::{AlarmId, Name, SystemAlarm};
@@ -9,7 +10,7 @@ impl Machine {
     /// Returns the highest priority of a segment's tag alarms that are not silenced. It visits
     /// every alarm of the segment.
     pub fn highest_alarm_priority(&self, segment: &str) -> Option<Priority> {
-        let ids = self.tag_alarm_ids(&Name::new(segment).ok()?);
+        let ids = tag_alarm_ids(&self.site, &Name::new(segment).ok()?);
         ids.iter()
             .filter_map(|id| self.alarm(id))
             .filter(|alarm| alarm.is_shown())

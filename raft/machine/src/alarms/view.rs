@@ -3,7 +3,7 @@
 use super::{Flood, JournalEntry};
 use crate::Machine;
 use labkeeper_alarm::Alarm;
-use labkeeper_model::site::{Guidance, TagSpec};
+use labkeeper_model::site::{Guidance, SiteSpec, TagSpec};
 use labkeeper_model::{AlarmId, Name, SystemAlarm, TagPath};
 use std::sync::Arc;
 
@@ -18,8 +18,7 @@ impl Machine {
     /// Returns every alarm, ordered by id: the configured alarms, and the system alarms that have a
     /// record. Allocates an id for each.
     pub fn alarms(&self) -> Vec<(AlarmId, Arc<Alarm>)> {
-        let mut ids: Vec<AlarmId> = self
-            .configured_alarm_ids()
+        let mut ids: Vec<AlarmId> = configured_alarm_ids(&self.site)
             .chain(self.alarms.records().keys().cloned())
             .collect();
         ids.sort_unstable();
@@ -64,35 +63,32 @@ impl Machine {
             .filter_map(|area| area.flood.as_ref())
             .chain(floods.past.iter().rev())
     }
+}
 
-    /// Returns the ids of the alarms of a segment's tags, whether or not they have occurred.
-    pub(super) fn tag_alarm_ids(&self, segment: &Name) -> Vec<AlarmId> {
-        self.site
-            .tags_of(segment.as_str())
-            .flat_map(|(path, _, tag)| alarm_ids_of_tag(&path, tag))
-            .collect()
-    }
+/// Returns the ids of the alarms of a segment's tags, whether or not they have occurred.
+pub(super) fn tag_alarm_ids(site: &SiteSpec, segment: &Name) -> Vec<AlarmId> {
+    site.tags_of(segment.as_str())
+        .flat_map(|(path, _, tag)| alarm_ids_of_tag(&path, tag))
+        .collect()
+}
 
-    /// Returns the ids of all configured alarms, whether or not they have occurred.
-    fn configured_alarm_ids(&self) -> impl Iterator<Item = AlarmId> {
-        let tag_alarms = self
-            .site
-            .tags()
-            .flat_map(|(path, _, tag)| alarm_ids_of_tag(&path, tag));
-        let comm_faults = self
-            .site
-            .devices
-            .iter()
-            .map(|(name, device)| AlarmId::comm_fault(&device.segment, name));
-        let interlocks = self.site.interlocks.keys().flat_map(|name: &Name| {
-            [
-                AlarmId::interlock_tripped(name),
-                AlarmId::interlock_defeated(name),
-            ]
-        });
+/// Returns the ids of all configured alarms, whether or not they have occurred.
+fn configured_alarm_ids(site: &SiteSpec) -> impl Iterator<Item = AlarmId> {
+    let tag_alarms = site
+        .tags()
+        .flat_map(|(path, _, tag)| alarm_ids_of_tag(&path, tag));
+    let comm_faults = site
+        .devices
+        .iter()
+        .map(|(name, device)| AlarmId::comm_fault(&device.segment, name));
+    let interlocks = site.interlocks.keys().flat_map(|name: &Name| {
+        [
+            AlarmId::interlock_tripped(name),
+            AlarmId::interlock_defeated(name),
+        ]
+    });
 
-        tag_alarms.chain(comm_faults).chain(interlocks)
-    }
+    tag_alarms.chain(comm_faults).chain(interlocks)
 }
 
 fn alarm_ids_of_tag(path: &TagPath, tag: &TagSpec) -> Vec<AlarmId> {

@@ -3,8 +3,9 @@
 
 use super::{AlarmCommand, SystemReport, system};
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
+use crate::cluster::nodes::Nodes;
 use crate::reply::Effect;
-use crate::{LogCommand, Machine};
+use crate::{FeatureLevel, LogCommand, Machine};
 use labkeeper_model::{AlarmId, NodeId, SystemAlarm};
 
 impl Machine {
@@ -34,16 +35,6 @@ impl Machine {
         }))
     }
 
-    /// Returns the name of the member that a `voter-replaced` alarm is about.
-    pub(super) fn replaced_voter<'a>(&self, id: &'a AlarmId) -> Option<&'a str> {
-        let (kind, name) = system::parts(id)?;
-
-        let is_replacement = self.feature_level.has_alarm(kind)
-            && kind == SystemAlarm::VoterReplaced
-            && self.node_by_name(name).is_some();
-        is_replacement.then_some(name)
-    }
-
     pub(super) fn record_voter_replacement(
         &mut self,
         id: &AlarmId,
@@ -52,7 +43,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) {
         // The same text means that the report was retried.
-        if self.active_text(id) != Some(text.as_str()) {
+        if self.alarms.active_text(id) != Some(text.as_str()) {
             self.write_audit(AuditEvent {
                 actor: SYSTEM_ACTOR,
                 action: "node",
@@ -63,4 +54,18 @@ impl Machine {
             self.raise_reported_event(id, voter, text, effects);
         }
     }
+}
+
+/// Returns the name of the member that a `voter-replaced` alarm is about.
+pub(super) fn replaced_voter<'a>(
+    level: FeatureLevel,
+    nodes: &Nodes,
+    id: &'a AlarmId,
+) -> Option<&'a str> {
+    let (kind, name) = system::parts(id)?;
+
+    let is_replacement = level.has_alarm(kind)
+        && kind == SystemAlarm::VoterReplaced
+        && nodes.by_name(name).is_some();
+    is_replacement.then_some(name)
 }

@@ -12,7 +12,7 @@ mod refusal;
 pub(crate) use refusal::{RequestSummary, TARGET_LEN_MAX};
 
 use crate::access::{CallerKind, Credential, Identity};
-use crate::invariant::Invariant;
+use crate::context::Context;
 use crate::state::AuditEntry;
 use crate::text::{ACTOR_LEN_MAX, DETAIL_LEN_MAX, truncate};
 use crate::{FeatureLevel, Machine, state::TagCommand};
@@ -154,7 +154,7 @@ impl AuditLog {
         chain::verify(self.anchor, self.entries.iter().map(|entry| &**entry)).err()
     }
 
-    pub(crate) fn push(&mut self, mut entry: AuditEntry) {
+    fn push(&mut self, mut entry: AuditEntry) {
         if self
             .entries
             .back()
@@ -203,6 +203,148 @@ impl AuditLog {
             evicted: Vec::new(),
         }
     }
+
+    /// Writes an audit entry for an operation that was carried out.
+    pub(crate) fn write(&mut self, context: &Context, event: AuditEvent<'_>) {
+        let entry = self.new_entry(context, event);
+        self.push(entry);
+    }
+
+    /// Writes an audit entry for a change, with the values before and after it.
+    pub(crate) fn write_change(
+        &mut self,
+        context: &Context,
+        event: AuditEvent<'_>,
+        before: &str,
+        after: &str,
+    ) {
+        let before = truncate(before.to_owned(), CHANGE_LEN_MAX);
+        let after = truncate(after.to_owned(), CHANGE_LEN_MAX);
+        let entry = self.new_entry(context, event);
+        self.push(AuditEntry {
+            before,
+            after,
+            ..entry
+        });
+    }
+
+    /// Writes an audit entry for a refused request.
+    pub(crate) fn write_refusal(
+        &mut self,
+        context: &Context,
+        event: AuditEvent<'_>,
+        code: ErrorCode,
+    ) {
+        let entry = self.new_entry(context, event);
+        self.push(AuditEntry {
+            refused: Some(code),
+            ..entry
+        });
+    }
+
+    /// Writes an audit entry for a tag command that was accepted or rejected. `before` is the
+    /// setpoint that it replaces.
+    pub(crate) fn write_command(
+        &mut self,
+        context: &Context,
+        record: &TagCommand,
+        before: Option<&Value>,
+        detail: Message,
+    ) {
+        let event = AuditEvent {
+            actor: &record.actor,
+            action: record.kind.as_str(),
+            target: record.tag.as_str(),
+            detail,
+            reason: &record.reason,
+        };
+        let format_value = |value: Option<&Value>| {
+            value.map_or(String::new(), |value| {
+                truncate(crate::text::value(value), CHANGE_LEN_MAX)
+            })
+        };
+        let before = format_value(before);
+        let after = format_value(record.accepted.as_ref());
+        let refused = record.error.as_ref().map(|error| error.0);
+        let entry = self.new_entry(context, event);
+        self.push(AuditEntry {
+            command_id: Some(record.id),
+            refused,
+            before,
+            after,
+            ..entry
+        });
+    }
+
+    /// Records that an accepted command did not succeed. The entry is not marked as refused,
+    /// because the device may have been written.
+    pub(crate) fn write_outcome(&mut self, context: &Context, record: &TagCommand) {
+        let state = record.state();
+        let is_failure = matches!(
+            state,
+            CommandState::Failed
+                | CommandState::VerifyFailed
+                | CommandState::Expired
+                | CommandState::Unknown
+        );
+        if !is_failure || context.feature_level < FeatureLevel::Three {
+            return;
+        }
+        let value = truncate(
+            crate::text::value(record.accepted.as_ref().unwrap_or(&record.requested)),
+            CHANGE_LEN_MAX,
+        );
+        let cause = record
+            .error
+            .as_ref()
+            .map(|(code, message)| joined!(": ", code, " ", message))
+            .unwrap_or_default();
+        let detail = msg!(
+            command_outcome,
+            state,
+            record.kind.as_str(),
+            value,
+            record.actor,
+            cause
+        );
+        let event = AuditEvent {
+            actor: SYSTEM_ACTOR,
+            action: "outcome",
+            target: record.tag.as_str(),
+            detail,
+            reason: &record.reason,
+        };
+        let entry = self.new_entry(context, event);
+        self.push(AuditEntry {
+            command_id: Some(record.id),
+            after: state.as_str().to_owned(),
+            ..entry
+        });
+    }
+
+    fn new_entry(&self, context: &Context, event: AuditEvent<'_>) -> AuditEntry {
+        let identity = context.caller.identity_of(event.actor);
+        let (auth_method, from) = identity
+            .map(|identity| (identity.auth_method.clone(), identity.from.clone()))
+            .unwrap_or_default();
+        AuditEntry {
+            number: self.next_number(),
+            log_index: context.applied,
+            time: context.time,
+            actor: event.actor.to_owned(),
+            action: event.action.to_owned(),
+            target: event.target.to_owned(),
+            detail: context.stored(event.detail, DETAIL_LEN_MAX),
+            reason: event.reason.to_owned(),
+            before: String::new(),
+            after: String::new(),
+            command_id: None,
+            refused: None,
+            auth_method,
+            from,
+            hash: None,
+        }
+    }
 }
 
 impl Machine {
@@ -229,161 +371,9 @@ impl Machine {
         (hash_before, entries)
     }
 
-    /// Runs `operation` so that each audit entry under this actor's name records how the actor
-    /// authenticated. Follow-up entries that the state machine writes under another name do not
-    /// record it.
-    pub(crate) fn with_audit_identity<T>(
-        &mut self,
-        identity: AuditIdentity,
-        operation: impl FnOnce(&mut Self) -> T,
-    ) -> T {
-        self.audit_identity = Some(identity);
-        let outcome = operation(self);
-        self.audit_identity = None;
-        outcome
-    }
-
-    /// Writes an audit entry for an operation that was carried out.
+    /// Writes an audit entry for an operation that spans several parts of the state.
     pub(crate) fn write_audit(&mut self, event: AuditEvent<'_>) {
-        let entry = self.new_audit_entry(event);
-        self.push_audit_entry(entry);
-    }
-
-    /// Writes an audit entry for a change, with the values before and after it.
-    pub(crate) fn audit_change(&mut self, event: AuditEvent<'_>, before: &str, after: &str) {
-        let before = truncate(before.to_owned(), CHANGE_LEN_MAX);
-        let after = truncate(after.to_owned(), CHANGE_LEN_MAX);
-        let entry = self.new_audit_entry(event);
-        self.push_audit_entry(AuditEntry {
-            before,
-            after,
-            ..entry
-        });
-    }
-
-    /// Writes an audit entry for a refused request.
-    pub(crate) fn audit_refusal(&mut self, event: AuditEvent<'_>, code: ErrorCode) {
-        let entry = self.new_audit_entry(event);
-        self.push_audit_entry(AuditEntry {
-            refused: Some(code),
-            ..entry
-        });
-    }
-
-    /// Writes an audit entry for a tag command that was accepted or rejected. `before` is the
-    /// setpoint that it replaces.
-    pub(crate) fn audit_command(
-        &mut self,
-        record: &TagCommand,
-        before: Option<&Value>,
-        detail: Message,
-    ) {
-        let event = AuditEvent {
-            actor: &record.actor,
-            action: record.kind.as_str(),
-            target: record.tag.as_str(),
-            detail,
-            reason: &record.reason,
-        };
-        let format_value = |value: Option<&Value>| {
-            value.map_or(String::new(), |value| {
-                truncate(crate::text::value(value), CHANGE_LEN_MAX)
-            })
-        };
-        let before = format_value(before);
-        let after = format_value(record.accepted.as_ref());
-        let refused = record.error.as_ref().map(|error| error.0);
-        let entry = self.new_audit_entry(event);
-        self.push_audit_entry(AuditEntry {
-            command_id: Some(record.id),
-            refused,
-            before,
-            after,
-            ..entry
-        });
-    }
-
-    /// Records that an accepted command did not succeed. The entry is not marked as refused,
-    /// because the device may have been written.
-    pub(crate) fn audit_outcome(&mut self, record: &TagCommand) {
-        let state = record.state();
-        let is_failure = matches!(
-            state,
-            CommandState::Failed
-                | CommandState::VerifyFailed
-                | CommandState::Expired
-                | CommandState::Unknown
-        );
-        if !is_failure || self.feature_level() < FeatureLevel::Three {
-            return;
-        }
-        let value = truncate(
-            crate::text::value(record.accepted.as_ref().unwrap_or(&record.requested)),
-            CHANGE_LEN_MAX,
-        );
-        let cause = record
-            .error
-            .as_ref()
-            .map(|(code, message)| joined!(": ", code, " ", message))
-            .unwrap_or_default();
-        let detail = msg!(
-            command_outcome,
-            state,
-            record.kind.as_str(),
-            value,
-            record.actor,
-            cause
-        );
-        let entry = self.new_audit_entry(AuditEvent {
-            actor: SYSTEM_ACTOR,
-            action: "outcome",
-            target: record.tag.as_str(),
-            detail,
-            reason: &record.reason,
-        });
-        self.push_audit_entry(AuditEntry {
-            command_id: Some(record.id),
-            after: state.as_str().to_owned(),
-            ..entry
-        });
-    }
-
-    fn new_audit_entry(&self, event: AuditEvent<'_>) -> AuditEntry {
-        let identity = self
-            .audit_identity
-            .as_ref()
-            .filter(|identity| identity.actor == event.actor);
-        let (auth_method, from) = identity
-            .map(|identity| (identity.auth_method.clone(), identity.from.clone()))
-            .unwrap_or_default();
-        AuditEntry {
-            number: self.audit.next_number(),
-            log_index: self.applied,
-            time: self.time,
-            actor: event.actor.to_owned(),
-            action: event.action.to_owned(),
-            target: event.target.to_owned(),
-            detail: self.stored(event.detail, DETAIL_LEN_MAX),
-            reason: event.reason.to_owned(),
-            before: String::new(),
-            after: String::new(),
-            command_id: None,
-            refused: None,
-            auth_method,
-            from,
-            hash: None,
-        }
-    }
-
-    fn push_audit_entry(&mut self, entry: AuditEntry) {
-        let previous_number = self.audit.entries().next_back().map(|last| last.number);
-        let gapless = previous_number
-            .is_none_or(|previous_number| entry.number == previous_number.saturating_add(1));
-        self.violation_log
-            .check(gapless, Invariant::AuditGapless, self.applied, || {
-                format!("{previous_number:?}, then {}", entry.number)
-            });
-        self.audit.push(entry);
+        self.audit.write(&self.context(), event);
     }
 }
 

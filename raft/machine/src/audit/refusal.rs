@@ -5,11 +5,12 @@
 //! and a program's renewal of a control lock. A setpoint that fails validation is stored as a
 //! command, and audited with that command.
 
-use super::AuditEvent;
-use crate::access::RefusedRequest;
+use super::{AuditEvent, AuditLog};
+use crate::access::{AccessState, RefusedRequest};
+use crate::context::Context;
 use crate::reply::Rejection;
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, truncate};
-use crate::{AlarmOp, ClientRequest, ControlOp, InterlockOp, Machine, Operation};
+use crate::{AlarmOp, ClientRequest, ControlOp, InterlockOp, Operation};
 use labkeeper_model::{ErrorCode, joined};
 
 /// Maximum length of a target, in bytes. It equals the maximum length of a tag path. The limit is
@@ -116,31 +117,11 @@ const fn alarm_verb(op: AlarmOp) -> &'static str {
     }
 }
 
-impl Machine {
-    /// Counts a request that failed authentication among the refusals of unauthenticated clients.
-    pub(crate) fn audit_unauthenticated(&mut self, request: &ClientRequest, code: ErrorCode) {
-        let Some((_, target, verb)) = audit_fields(&request.operation) else {
-            return;
-        };
-        let actor = request.origin.actor.clone();
-        let from = request
-            .caller
-            .as_ref()
-            .map(|caller| caller.from.clone())
-            .unwrap_or_default();
-        self.count_refusal(&RefusedRequest {
-            actor,
-            auth_method: String::new(),
-            from,
-            call: format!("{verb} {target}"),
-            code,
-            count: 1,
-        });
-    }
-
+impl AuditLog {
     /// Writes an audit entry that says why a request was refused.
-    pub(crate) fn audit_refused_request(
+    pub(crate) fn write_refused_request(
         &mut self,
+        context: &Context,
         summary: &RequestSummary,
         rejection: &Rejection,
     ) {
@@ -151,7 +132,8 @@ impl Machine {
             verb,
             reason,
         } = summary;
-        self.audit_refusal(
+        self.write_refusal(
+            context,
             AuditEvent {
                 actor,
                 action,
@@ -160,6 +142,39 @@ impl Machine {
                 reason,
             },
             rejection.code,
+        );
+    }
+}
+
+impl AccessState {
+    /// Counts a request that failed authentication among the refusals of unauthenticated clients.
+    pub(crate) fn audit_unauthenticated(
+        &mut self,
+        context: &Context,
+        request: &ClientRequest,
+        code: ErrorCode,
+        audit: &mut AuditLog,
+    ) {
+        let Some((_, target, verb)) = audit_fields(&request.operation) else {
+            return;
+        };
+        let actor = request.origin.actor.clone();
+        let from = request
+            .caller
+            .as_ref()
+            .map(|caller| caller.from.clone())
+            .unwrap_or_default();
+        self.count_refusal(
+            context,
+            &RefusedRequest {
+                actor,
+                auth_method: String::new(),
+                from,
+                call: format!("{verb} {target}"),
+                code,
+                count: 1,
+            },
+            audit,
         );
     }
 }

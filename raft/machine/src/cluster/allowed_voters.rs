@@ -21,19 +21,18 @@ pub fn temporary_name(name: &str) -> String {
 impl Machine {
     /// Returns the names of the nodes that may vote. If it is empty, all nodes may.
     pub const fn allowed_voters(&self) -> &BTreeSet<Name> {
-        &self.allowed_voters
+        self.nodes.allowed_voters()
     }
 
     /// Returns the nodes that may not vote. A choice excludes no node once all of its nodes have
     /// left the site.
     pub fn excluded_from_voting(&self) -> BTreeSet<NodeId> {
-        let successors: BTreeSet<String> = self
-            .allowed_voters
+        let allowed = self.nodes.allowed_voters();
+        let successors: BTreeSet<String> = allowed
             .iter()
             .map(|name| temporary_name(name.as_str()))
             .collect();
-        let is_allowed =
-            |name: &Name| self.allowed_voters.contains(name) || successors.contains(name.as_str());
+        let is_allowed = |name: &Name| allowed.contains(name) || successors.contains(name.as_str());
 
         if !self.nodes.values().any(|node| is_allowed(&node.name)) {
             return BTreeSet::new();
@@ -70,7 +69,7 @@ impl Machine {
             ));
         }
 
-        if nodes != self.allowed_voters {
+        if nodes != *self.nodes.allowed_voters() {
             let names = nodes
                 .iter()
                 .map(Name::as_str)
@@ -88,7 +87,7 @@ impl Machine {
                 detail: self.stored(detail, MESSAGE_LEN_MAX),
                 reason,
             });
-            self.allowed_voters = nodes;
+            self.nodes.allow_voters(nodes);
         }
 
         Ok(Reply::Done)

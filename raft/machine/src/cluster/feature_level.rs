@@ -102,7 +102,7 @@ impl Machine {
         if level <= self.feature_level {
             return Ok(Reply::Done);
         }
-        if !self.nodes.keys().eq(members) {
+        if !self.nodes.ids().eq(members) {
             return Err(Rejection::new(
                 ErrorCode::MembershipChanging,
                 msg!(members_changed),
@@ -124,7 +124,8 @@ impl Machine {
             self.update_token_alarms(effects);
         }
         if before < FeatureLevel::Six && level >= FeatureLevel::Six {
-            self.start_program_inheritance();
+            self.access
+                .start_program_inheritance(&self.site, &self.nodes);
         }
         Ok(Reply::Done)
     }

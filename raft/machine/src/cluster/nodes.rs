@@ -18,6 +18,7 @@ use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, check_len, quoted, truncate};
 use labkeeper_model::site::{PythonLink, PythonOptions, SiteSpec};
 use labkeeper_model::{ErrorCode, Message, Name, NodeId, joined, msg};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The id of the node that initializes a site.
 const FIRST_NODE: NodeId = NodeId(1);
@@ -32,6 +33,134 @@ const REACH_MAX: usize = 1_000;
 /// Maximum number of driver digests that a node lists. It allows for twenty versions of fifty
 /// drivers, which take 34 kB.
 pub const DRIVER_DIGESTS_MAX: usize = 1_000;
+
+/// The members of the site, with the administrator's choices about them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Nodes {
+    by_id: BTreeMap<NodeId, NodeInfo>,
+    draining: BTreeSet<NodeId>,
+    /// The names of the nodes that may vote; empty if all may.
+    allowed_voters: BTreeSet<Name>,
+}
+
+impl Nodes {
+    pub(crate) fn restore(
+        by_id: BTreeMap<NodeId, NodeInfo>,
+        draining: BTreeSet<NodeId>,
+        allowed_voters: BTreeSet<Name>,
+    ) -> Self {
+        Self {
+            by_id,
+            draining,
+            allowed_voters,
+        }
+    }
+
+    pub(crate) fn by_id(&self) -> &BTreeMap<NodeId, NodeInfo> {
+        &self.by_id
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&NodeId, &NodeInfo)> {
+        self.by_id.iter()
+    }
+
+    pub(crate) fn ids(&self) -> impl Iterator<Item = &NodeId> {
+        self.by_id.keys()
+    }
+
+    pub(crate) fn values(&self) -> impl Iterator<Item = &NodeInfo> + Clone {
+        self.by_id.values()
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.by_id.len()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_id.is_empty()
+    }
+
+    pub(crate) fn contains(&self, id: NodeId) -> bool {
+        self.by_id.contains_key(&id)
+    }
+
+    pub(crate) fn get(&self, id: NodeId) -> Option<&NodeInfo> {
+        self.by_id.get(&id)
+    }
+
+    pub(crate) fn require(&self, id: NodeId) -> Result<&NodeInfo, Rejection> {
+        self.get(id)
+            .ok_or_else(|| Rejection::new(ErrorCode::UnknownNode, msg!(unknown_node, id)))
+    }
+
+    /// Returns a node's name, or a text with its id if the node is unknown or was removed.
+    pub(crate) fn name(&self, id: NodeId) -> String {
+        self.get(id)
+            .map_or_else(|| format!("node {id}"), |node| node.name.to_string())
+    }
+
+    pub(crate) fn by_name(&self, name: &str) -> Option<(NodeId, &NodeInfo)> {
+        self.iter()
+            .find(|(_, node)| node.name.as_str() == name)
+            .map(|(id, node)| (*id, node))
+    }
+
+    /// Returns the member that has the same data directory as `node`.
+    pub(super) fn id_of_instance(&self, node: &NodeInfo) -> Option<NodeId> {
+        self.iter()
+            .find(|(_, existing)| existing.instance == node.instance)
+            .map(|(id, _)| *id)
+    }
+
+    /// Rejects the name if a node other than `own_id` already has it.
+    fn check_name(&self, node: &NodeInfo, own_id: Option<NodeId>) -> Result<(), Rejection> {
+        match self
+            .by_name(node.name.as_str())
+            .filter(|(id, _)| Some(*id) != own_id)
+        {
+            None => Ok(()),
+            Some((id, _)) => Err(Rejection::new(
+                ErrorCode::DuplicateNodeName,
+                msg!(node_name_taken, id, node.name),
+            )),
+        }
+    }
+
+    pub(super) fn insert(&mut self, id: NodeId, node: NodeInfo) {
+        self.by_id.insert(id, node);
+    }
+
+    /// The choice of voters stays, because it also applies to a node that takes the name later.
+    fn remove(&mut self, id: NodeId) {
+        self.by_id.remove(&id);
+        self.draining.remove(&id);
+    }
+
+    pub(crate) fn draining(&self) -> &BTreeSet<NodeId> {
+        &self.draining
+    }
+
+    pub(crate) fn is_draining(&self, id: NodeId) -> bool {
+        self.draining.contains(&id)
+    }
+
+    /// Starts or ends a drain. Returns whether that is a change.
+    pub(crate) fn set_draining(&mut self, id: NodeId, draining: bool) -> bool {
+        if draining {
+            self.draining.insert(id)
+        } else {
+            self.draining.remove(&id)
+        }
+    }
+
+    pub(crate) const fn allowed_voters(&self) -> &BTreeSet<Name> {
+        &self.allowed_voters
+    }
+
+    pub(super) fn allow_voters(&mut self, names: BTreeSet<Name>) {
+        self.allowed_voters = names;
+    }
+}
 
 impl Machine {
     pub(crate) fn initialize_site(
@@ -69,19 +198,15 @@ impl Machine {
         check_node(&node)?;
         self.check_level_supported(node.name.as_str(), level)?;
 
-        let existing_id = self
-            .nodes
-            .iter()
-            .find(|(_, existing)| existing.instance == node.instance)
-            .map(|(id, _)| *id);
-        self.check_name(&node, existing_id)?;
+        let existing_id = self.nodes.id_of_instance(&node);
+        self.nodes.check_name(&node, existing_id)?;
         if let Some(id) = existing_id {
             self.change_node(id, node, effects);
             return Ok(Reply::Node(id));
         }
 
         let id = self.applied;
-        if id <= FIRST_NODE.0 || self.nodes.contains_key(&NodeId(id)) {
+        if id <= FIRST_NODE.0 || self.nodes.contains(NodeId(id)) {
             return Err(Rejection::new(
                 ErrorCode::MembershipChanging,
                 msg!(entry_admitted_other_node, id),
@@ -106,13 +231,13 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         check_node(&node)?;
-        let existing = self.nodes.get(&id).ok_or_else(|| unknown_node(id))?;
+        let existing = self.nodes.require(id)?;
         if existing.instance != node.instance {
             let message = msg!(other_data_directory, id, existing.name);
             return Err(Rejection::new(ErrorCode::DuplicateNodeName, message));
         }
 
-        self.check_name(&node, Some(id))?;
+        self.nodes.check_name(&node, Some(id))?;
         self.change_node(id, node, effects);
         Ok(Reply::Done)
     }
@@ -124,7 +249,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
-        let node = self.nodes.get(&id).ok_or_else(|| unknown_node(id))?;
+        let node = self.nodes.require(id)?;
         if self.nodes.len() == 1 {
             return Err(Rejection::new(
                 ErrorCode::LastVoter,
@@ -138,20 +263,16 @@ impl Machine {
 
         let node = node.clone();
         self.audit_node(&node, actor, msg!(node_removed, id));
-        self.nodes.remove(&id);
-        self.draining.remove(&id);
-        self.remove_node_key(id);
+        self.nodes.remove(id);
+        self.keys
+            .remove_node(&self.context(), &self.nodes, id, &mut self.audit);
         self.access.programs.forget_node(id);
-        self.drop_unconfigured_paths();
-        for reports in self.reach_reports.values_mut() {
-            reports.remove(&id);
-        }
+        self.paths.drop_unconfigured(&self.site, &self.nodes);
+        self.reach.forget_node(id);
 
         // A live session stays until it ends or expires, because the process may still be
         // controlling its segments.
-        if self.sessions.get(&id).is_some_and(|session| !session.alive) {
-            self.sessions.remove(&id);
-        }
+        self.sessions.forget_ended(id);
 
         effects.push(Effect::NodesChanged);
         self.review_placement(effects);
@@ -161,12 +282,12 @@ impl Machine {
     /// Returns a Python driver that a segment needs and a node lacks. Drivers with a host link run
     /// on another computer and do not count.
     pub fn missing_driver(&self, node: NodeId, segment: &str) -> Option<&PythonOptions> {
-        missing_driver(&self.site, self.nodes.get(&node)?, segment)
+        missing_driver(&self.site, self.nodes.get(node)?, segment)
     }
 
     /// Stores the information that a node publishes about itself. Does nothing if it is unchanged.
     fn change_node(&mut self, id: NodeId, node: NodeInfo, effects: &mut Vec<Effect>) {
-        let Some(existing) = self.nodes.get(&id).filter(|existing| **existing != node) else {
+        let Some(existing) = self.nodes.get(id).filter(|existing| **existing != node) else {
             return;
         };
 
@@ -190,24 +311,6 @@ impl Machine {
             reason: "",
         });
     }
-
-    /// Rejects the name if a node other than `own_id` already has it.
-    fn check_name(&self, node: &NodeInfo, own_id: Option<NodeId>) -> Result<(), Rejection> {
-        match self
-            .node_by_name(node.name.as_str())
-            .filter(|(id, _)| Some(*id) != own_id)
-        {
-            None => Ok(()),
-            Some((id, _)) => Err(Rejection::new(
-                ErrorCode::DuplicateNodeName,
-                msg!(node_name_taken, id, node.name),
-            )),
-        }
-    }
-}
-
-pub(crate) fn unknown_node(id: NodeId) -> Rejection {
-    Rejection::new(ErrorCode::UnknownNode, msg!(unknown_node, id))
 }
 
 /// Validates a node's addresses, driver digests and reach list.

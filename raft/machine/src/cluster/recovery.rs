@@ -9,11 +9,15 @@
 //! This is not a log command, because there is no quorum to commit one. It is applied to one copy
 //! of the state, which all later nodes receive as a snapshot.
 
+use super::nodes::Nodes;
 use crate::audit::AuditEvent;
-use crate::cluster::keys::{Hash, KeyStage, KeyState};
+use crate::cluster::keys::Hash;
 use crate::commands::control_lock::ControlLocks;
 use crate::commands::operate::OperateState;
+use crate::ownership::paths::Paths;
+use crate::ownership::reach::Reach;
 use crate::reply::Effect;
+use crate::runs::fail_restored_runs;
 use crate::state::{CommandKind, Hold, HoldReason, TakeoverCause};
 use crate::text::{ACTOR_LEN_MAX, truncate};
 use crate::{EntryStamp, FeatureLevel, Machine, NodeInfo};
@@ -137,9 +141,10 @@ impl Machine {
         self.remove_all_nodes(effects);
         self.nodes.insert(NodeId(self.applied), node);
         if level_before < FeatureLevel::Six && level >= FeatureLevel::Six {
-            self.start_program_inheritance();
+            self.access
+                .start_program_inheritance(&self.site, &self.nodes);
         }
-        self.reset_keys(authority);
+        self.keys.reset(&self.context(), authority);
         self.review_placement(effects);
         self.fail_restores_after_recovery(effects);
 
@@ -147,10 +152,10 @@ impl Machine {
             self.end_outstanding_commands(effects);
             self.hold_tags_after_restore();
             self.interlocks.unfinished.clear();
-            self.skip_occurrences(NUMBERS_TO_SKIP);
+            self.alarms.skip_occurrences(NUMBERS_TO_SKIP);
             self.logbook.skip_numbers(NUMBERS_TO_SKIP);
             self.notifications.drop_pending();
-            self.fail_restored_runs();
+            fail_restored_runs(self.time, &mut self.runs);
             self.end_restored_run_records(NUMBERS_TO_SKIP, effects);
             self.access
                 .credentials
@@ -167,16 +172,15 @@ impl Machine {
     /// Removes all nodes as if they were lost, because any of them may have been in the middle of a
     /// write.
     fn remove_all_nodes(&mut self, effects: &mut Vec<Effect>) {
-        for node in std::mem::take(&mut self.nodes).into_keys() {
-            self.access.programs.forget_node(node);
+        for node in self.nodes.ids() {
+            self.access.programs.forget_node(*node);
         }
-        self.draining.clear();
-        self.allowed_voters.clear();
-        self.reach_reports.clear();
-        self.path_reports.clear();
-        self.cooldowns.clear();
+        self.nodes = Nodes::default();
+        self.reach = Reach::default();
+        self.paths = Paths::default();
 
-        for node in self.sessions.keys().copied().collect::<Vec<NodeId>>() {
+        let with_sessions: Vec<NodeId> = self.sessions.by_node().keys().copied().collect();
+        for node in with_sessions {
             self.close_session(node, TakeoverCause::SessionExpired, effects);
         }
 
@@ -186,20 +190,6 @@ impl Machine {
         }
 
         self.clear_node_reported_alarms(effects);
-    }
-
-    /// Ends any key change that was in progress, because a single node has no peers to wait for.
-    /// Invalidates all join codes.
-    fn reset_keys(&mut self, authority: Option<Hash>) {
-        let step = self.keys.step.saturating_add(1);
-        self.keys = authority.map_or_else(KeyState::default, |authority| KeyState {
-            stage: KeyStage::Secure,
-            step,
-            secured: true,
-            authorities: vec![authority],
-            awaited: [NodeId(self.applied)].into(),
-            ..KeyState::default()
-        });
     }
 
     fn end_outstanding_commands(&mut self, effects: &mut Vec<Effect>) {

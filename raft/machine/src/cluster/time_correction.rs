@@ -30,14 +30,14 @@ use std::sync::Arc;
 /// A correction of the site time from `from` to `to`.
 #[derive(Clone, Copy)]
 pub(crate) struct TimeStep {
-    from: Timestamp,
-    to: Timestamp,
+    pub(crate) from: Timestamp,
+    pub(crate) to: Timestamp,
     level: FeatureLevel,
 }
 
 impl TimeStep {
     /// Moves a time by the size of the step.
-    fn shift(self, time: &mut Timestamp) {
+    pub(crate) fn shift(self, time: &mut Timestamp) {
         time.0 = time.0.saturating_sub(self.from.0.saturating_sub(self.to.0));
     }
 
@@ -60,13 +60,13 @@ impl TimeStep {
         }
     }
 
-    fn adjust_timers<'a>(self, times: impl IntoIterator<Item = &'a mut Timestamp>) {
+    pub(crate) fn adjust_timers<'a>(self, times: impl IntoIterator<Item = &'a mut Timestamp>) {
         for time in times {
             self.adjust_timer(time);
         }
     }
 
-    fn adjust_dates<'a>(self, times: impl IntoIterator<Item = &'a mut Timestamp>) {
+    pub(crate) fn adjust_dates<'a>(self, times: impl IntoIterator<Item = &'a mut Timestamp>) {
         for time in times {
             self.adjust_date(time);
         }
@@ -221,18 +221,17 @@ impl Machine {
         };
         if to < from {
             self.adjust_times(step, effects);
-            self.adjust_access(step, actor, effects);
+            self.access
+                .set_time_back(&self.context(), step, actor, &mut self.audit);
+            self.update_token_alarms(effects);
+            effects.push(Effect::AccessChanged);
             self.restart_epochs(step, effects);
         } else if self.feature_level >= FeatureLevel::Four {
             self.adjust_times(step, effects);
         } else {
             // Mark the sessions as renewed, so that the skipped time does not look like a loss of
             // quorum.
-            for session in self.sessions.values_mut() {
-                if session.alive {
-                    session.renewed = to;
-                }
-            }
+            self.sessions.mark_renewed(to);
         }
 
         Ok(Reply::Done)
@@ -298,13 +297,7 @@ impl Machine {
     }
 
     fn adjust_ownership(&mut self, step: TimeStep) {
-        for session in self.sessions.values_mut() {
-            step.adjust_timers(
-                [&mut session.opened, &mut session.renewed]
-                    .into_iter()
-                    .chain(&mut session.ended),
-            );
-        }
+        self.sessions.correct_times(step);
 
         for ownership in self.ownerships.values_mut() {
             step.adjust_timer(&mut ownership.since);
@@ -316,17 +309,7 @@ impl Machine {
             );
         }
 
-        step.adjust_timers(
-            self.reach_reports
-                .values_mut()
-                .flat_map(|reports| reports.values_mut())
-                .flat_map(|report| [&mut report.at, &mut report.since]),
-        );
-        step.adjust_timers(
-            self.cooldowns
-                .values_mut()
-                .map(|cooldown| &mut cooldown.moved),
-        );
+        self.reach.correct_times(step);
 
         step.adjust_dates(self.holds.values_mut().map(|hold| &mut hold.since));
         step.adjust_dates(self.drifts.values_mut().map(|drift| &mut drift.since));
@@ -342,9 +325,8 @@ impl Machine {
     fn adjust_commands(&mut self, step: TimeStep) {
         let started = self
             .sessions
-            .values()
-            .filter(|session| session.alive)
-            .map(|session| session.opened)
+            .alive()
+            .map(|(_, session)| session.opened)
             .min()
             .unwrap_or(step.from);
 
@@ -454,61 +436,5 @@ impl Machine {
             self.alarms.journal_next(),
             floods,
         );
-    }
-
-    fn adjust_access(&mut self, step: TimeStep, actor: &str, effects: &mut Vec<Effect>) {
-        let mut valid_again = Vec::new();
-        for credential in self.access.credentials.values_mut().map(Arc::make_mut) {
-            let had_expired = !credential.is_valid(step.from);
-            // Disabling or removing a user at an earlier feature level did not revoke the tokens
-            // that had expired.
-            let user = credential
-                .user
-                .as_ref()
-                .map(|name| self.access.users.get(name));
-            let has_user = user.is_none_or(|user| {
-                user.is_some_and(|user| !user.disabled && user.created <= credential.created)
-            });
-
-            if credential.created > step.to {
-                step.shift(&mut credential.created);
-                step.shift(&mut credential.expires);
-            }
-            step.adjust_dates(
-                credential
-                    .revoked
-                    .iter_mut()
-                    .chain([&mut credential.last_used]),
-            );
-
-            if had_expired && (credential.is_session() || !has_user) {
-                credential.expires = credential.expires.min(step.to);
-            } else if had_expired && credential.is_valid(step.to) {
-                valid_again.push(credential.id());
-            }
-        }
-
-        for user in self
-            .access
-            .users
-            .values_mut()
-            .filter(|user| user.created > step.to)
-        {
-            step.shift(&mut Arc::make_mut(user).created);
-        }
-
-        for id in valid_again {
-            let detail = msg!(token_valid_again);
-            self.write_audit(AuditEvent {
-                actor,
-                action: "token",
-                target: &id.to_string(),
-                detail,
-                reason: "",
-            });
-        }
-
-        self.update_token_alarms(effects);
-        effects.push(Effect::AccessChanged);
     }
 }

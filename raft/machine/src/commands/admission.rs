@@ -57,7 +57,8 @@ impl Machine {
         accepted: &Value,
         actor: &str,
     ) -> Result<(), AdmissionError> {
-        self.check_control_lock(tag, accepted, actor)?;
+        self.control_locks
+            .check_write(&self.context(), tag, accepted, actor)?;
         self.check_interlocks(tag, accepted)
     }
 

@@ -166,7 +166,7 @@ impl Machine {
         {
             Arc::make_mut(setpoint).state = step.state;
         }
-        self.audit_outcome(&record);
+        self.audit.write_outcome(&self.context(), &record);
 
         let phase = self.command_phase(&record);
         let may_undo = before == CommandState::Committed

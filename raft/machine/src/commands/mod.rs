@@ -30,6 +30,7 @@ mod packing;
 pub(crate) mod report;
 pub(crate) mod setpoint;
 mod stored;
+mod submission;
 
 pub use stored::StoredCommand;
 

@@ -15,32 +15,20 @@
 //! `lifecycle` defines the later states of a committed command, and `report` applies the owner's
 //! reports on it.
 
-use crate::commands::{CommandPhase, DEADLINE_AHEAD_MAX};
+use super::submission::{
+    CommandRefusal, Submission, check_deadline, check_id, check_text_lengths, configured_tag,
+    rejected,
+};
+use crate::context::Context;
 use crate::invariant::Invariant;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{CommandKind, Setpoint, TagCommand};
-use crate::text::{self, ACTOR_LEN_MAX, MESSAGE_LEN_MAX, REASON_LEN_MAX, VALUE_LEN_MAX};
+use crate::text::{self, MESSAGE_LEN_MAX};
 use crate::{FeatureLevel, Machine, RequestOrigin, SetpointRequest};
 use labkeeper_model::{
-    CommandId, CommandState, ErrorCode, Message, Revision, TagPath, Timestamp, Value, joined, msg,
+    CommandState, ErrorCode, Message, Revision, TagPath, Timestamp, Value, joined, msg,
 };
 use std::sync::Arc;
-
-/// The reason why a request is stored as rejected or expired instead of committed.
-pub(crate) struct CommandRefusal {
-    pub(crate) state: CommandState,
-    pub(crate) code: ErrorCode,
-    pub(crate) message: Message,
-}
-
-/// What is stored with a request that is committed.
-struct AcceptedSetpoint {
-    /// The value in the tag's type.
-    value: Value,
-    revision: Revision,
-    /// See [`Machine::kept_value`].
-    kept_value: Option<Value>,
-}
 
 impl Machine {
     pub(crate) fn submit_setpoint(
@@ -49,12 +37,7 @@ impl Machine {
         origin: RequestOrigin,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
-        if request.id == CommandId([0; 16]) {
-            return Err(Rejection::new(
-                ErrorCode::BadCommandId,
-                msg!(command_id_is_zero),
-            ));
-        }
+        check_id(request.id)?;
 
         // A retry is recognized before any validation. It must get the first result, even if a
         // hold, an interlock or the deadline would refuse the request now (A1).
@@ -62,7 +45,7 @@ impl Machine {
             return check_retry(existing, &request).map(Reply::Command);
         }
 
-        check_text_lengths(&request, &origin)?;
+        check_text_lengths(&origin, Some(&request.value))?;
 
         let validated = self.validate_setpoint(&request, &origin);
         // The validation needs the selection, so it is consumed only afterwards.
@@ -79,44 +62,14 @@ impl Machine {
         Ok(self.command_reply(record, refusal))
     }
 
-    /// Returns the reply for a new command. Below feature level 4 the stored refusal has no id, so
-    /// the reply gets the one that has.
-    pub(crate) fn command_reply(
-        &self,
-        mut record: Arc<TagCommand>,
-        refusal: Option<Message>,
-    ) -> Reply {
-        if let Some(message) = refusal
-            && self.feature_level() < FeatureLevel::Four
-        {
-            let error = record.error.as_ref().map(|(code, _)| {
-                (
-                    *code,
-                    text::stored(message, FeatureLevel::Four, MESSAGE_LEN_MAX),
-                )
-            });
-            Arc::make_mut(&mut record).error = error;
-        }
-        Reply::Command(record)
-    }
-
     /// Validates a request, and returns the value converted to the tag's type.
     fn validate_setpoint(
         &self,
         request: &SetpointRequest,
         origin: &RequestOrigin,
     ) -> Result<Value, CommandRefusal> {
-        let rejected = |code, message| CommandRefusal {
-            state: CommandState::Rejected,
-            code,
-            message,
-        };
-
         let tag = &request.tag;
-        let (_, spec) = self
-            .site
-            .tag(tag)
-            .ok_or_else(|| rejected(ErrorCode::UnknownTag, msg!(unknown_tag, tag)))?;
+        let spec = configured_tag(&self.site, tag)?;
         if spec.action.is_some() {
             return Err(rejected(ErrorCode::TagIsAction, msg!(tag_is_action, tag)));
         }
@@ -128,13 +81,16 @@ impl Machine {
             return Err(rejected(ErrorCode::BadRamp, msg!(invalid_ramp_rate, tag)));
         }
 
-        let accepted = self
-            .admit_write((tag, spec), &request.value, &origin.actor)
-            .map_err(|(code, message)| rejected(code, message))?;
-        self.check_selection((tag, spec), &request.id, &accepted, &origin.actor)
-            .map_err(|(code, message)| rejected(code, message))?;
-        self.check_repeated_start(tag, &accepted)
-            .map_err(|(code, message)| rejected(code, message))?;
+        let accepted = self.admit_write((tag, spec), &request.value, &origin.actor)?;
+        self.check_selection((tag, spec), &request.id, &accepted, &origin.actor)?;
+        self.run_records.check_repeated_start(
+            &self.site,
+            self.feature_level,
+            &self.runs,
+            &self.setpoints,
+            tag,
+            &accepted,
+        )?;
 
         let revision = self
             .setpoints
@@ -149,21 +105,7 @@ impl Machine {
             ));
         }
 
-        if request.deadline > self.time.saturating_add(DEADLINE_AHEAD_MAX) {
-            let hours = DEADLINE_AHEAD_MAX.as_secs() / 3600;
-            return Err(rejected(
-                ErrorCode::BadDeadline,
-                msg!(deadline_too_far, tag, hours),
-            ));
-        }
-        if request.deadline <= self.time {
-            let message = msg!(setpoint_expired, tag);
-            return Err(CommandRefusal {
-                state: CommandState::Expired,
-                code: ErrorCode::Expired,
-                message,
-            });
-        }
+        check_deadline(CommandKind::Setpoint, tag, request.deadline, self.time)?;
 
         Ok(accepted)
     }
@@ -205,7 +147,8 @@ impl Machine {
 
         let previous_value = previous.as_ref().map(|previous| &previous.value);
         let detail = self
-            .describe_program_setpoint(&request, previous_value, &accepted)
+            .run_records
+            .describe_program_setpoint(&self.context(), &request, previous_value, &accepted)
             .unwrap_or_else(|| {
                 self.describe_setpoint_change(&request.tag, previous.as_deref(), &accepted)
                     .into()
@@ -226,13 +169,15 @@ impl Machine {
         // The ramp belongs to the replaced setpoint. Its pause or stop must not apply to this one.
         self.operate.ramps.remove(&request.tag);
 
-        let accepted = AcceptedSetpoint {
-            value: accepted,
+        let context = self.context();
+        let record = TagCommand {
             revision,
-            kept_value,
+            probe_before: kept_value,
+            ..new_command(&context, request, origin, Ok(accepted))
         };
-        let record = self.store_setpoint_command(request, origin, Ok(accepted), effects);
-        self.audit_command(&record, previous_value, detail);
+        let record = self.store_new_command(record, effects);
+        self.audit
+            .write_command(&context, &record, previous_value, detail);
         record
     }
 
@@ -249,67 +194,12 @@ impl Machine {
         refusal: CommandRefusal,
         effects: &mut Vec<Effect>,
     ) -> Arc<TagCommand> {
-        let refusal = CommandRefusal {
-            message: self.stored(refusal.message, MESSAGE_LEN_MAX),
-            ..refusal
-        };
-        let message = refusal.message.clone();
+        let context = self.context();
+        let detail = context.stored(refusal.message.clone(), MESSAGE_LEN_MAX);
 
-        let record = self.store_setpoint_command(request, origin, Err(refusal), effects);
-        self.audit_command(&record, None, message);
-        record
-    }
-
-    /// Stores a request and its outcome in the command table.
-    fn store_setpoint_command(
-        &mut self,
-        request: SetpointRequest,
-        origin: RequestOrigin,
-        outcome: Result<AcceptedSetpoint, CommandRefusal>,
-        effects: &mut Vec<Effect>,
-    ) -> Arc<TagCommand> {
-        let state = match &outcome {
-            Ok(_) => CommandState::Committed,
-            Err(refusal) => refusal.state,
-        };
-        let mut record = TagCommand {
-            id: request.id,
-            tag: request.tag,
-            requested: request.value,
-            accepted: None,
-            revision: Revision(0),
-            expected_revision: request.expected_revision,
-            deadline: request.deadline,
-            actor: origin.actor,
-            reason: origin.reason,
-            log_index: self.applied,
-            steps: vec![(state, self.time)],
-            error: None,
-            owner: None,
-            kind: CommandKind::Setpoint,
-            ramp_per_s: request.ramp_per_s,
-            probe_before: None,
-            dispatched_epoch: None,
-            call: crate::ActionCall::default(),
-        };
-
-        let phase = match outcome {
-            Ok(accepted) => {
-                record.accepted = Some(accepted.value);
-                record.revision = accepted.revision;
-                record.probe_before = accepted.kept_value;
-                CommandPhase::Outstanding
-            }
-            Err(refusal) => {
-                record.error = Some((refusal.code, refusal.message));
-                CommandPhase::Ended
-            }
-        };
-
-        let record = Arc::new(record);
-
-        self.commands.insert(Arc::clone(&record), phase);
-        effects.push(Effect::CommandChanged { id: record.id });
+        let record = new_command(&context, request, origin, Err(refusal));
+        let record = self.store_new_command(record, effects);
+        self.audit.write_command(&context, &record, None, detail);
         record
     }
 
@@ -333,13 +223,25 @@ impl Machine {
     }
 }
 
-/// Rejects texts that are too long to store. The command id remains unused.
-fn check_text_lengths(request: &SetpointRequest, origin: &RequestOrigin) -> Result<(), Rejection> {
-    text::check_len("the actor", &origin.actor, ACTOR_LEN_MAX)?;
-    text::check_len("the reason", &origin.reason, REASON_LEN_MAX)?;
-    match &request.value {
-        Value::Text(value) => text::check_len("the value", value, VALUE_LEN_MAX),
-        _ => Ok(()),
+fn new_command(
+    context: &Context,
+    request: SetpointRequest,
+    origin: RequestOrigin,
+    outcome: Result<Value, CommandRefusal>,
+) -> TagCommand {
+    let submission = Submission {
+        id: request.id,
+        kind: CommandKind::Setpoint,
+        tag: request.tag,
+        requested: request.value,
+        deadline: request.deadline,
+        origin,
+    };
+
+    TagCommand {
+        expected_revision: request.expected_revision,
+        ramp_per_s: request.ramp_per_s,
+        ..submission.into_command(context, outcome)
     }
 }
 

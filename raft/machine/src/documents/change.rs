@@ -6,7 +6,8 @@ use super::{
     DocumentRevision, Documents, EARLIER_BYTES_MAX, IMAGE_BYTES_MAX, IMAGES_BYTES_MAX,
     NAME_BYTES_MAX, REVISIONS_MAX, TEXT_BYTES_MAX,
 };
-use crate::audit::AuditEvent;
+use crate::audit::{AuditEvent, AuditLog};
+use crate::context::Context;
 use crate::reply::{Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len, quoted, truncate};
 use crate::{FeatureLevel, Machine};
@@ -119,6 +120,88 @@ impl DocumentChange {
 }
 
 impl Documents {
+    /// Saves or deletes a document. Saving the current content again succeeds and changes nothing.
+    /// It takes the `Arc`, so that a rejected change does not copy a store that readers share.
+    pub(crate) fn apply(
+        self: &mut Arc<Self>,
+        context: &Context,
+        change: DocumentChange,
+        actor: &str,
+        reason: &str,
+        audit: &mut AuditLog,
+    ) -> Result<Reply, Rejection> {
+        if context.feature_level < FeatureLevel::Three {
+            return Err(Rejection::new(
+                ErrorCode::LevelNeeded,
+                msg!(documents_need_level_3),
+            ));
+        }
+
+        check_len("the actor", actor, ACTOR_LEN_MAX)?;
+        check_len("the reason", reason, REASON_LEN_MAX)?;
+        change.check()?;
+
+        let target = change.target();
+        let current = self
+            .current(change.kind, &change.name)
+            .map(|(_, content)| content);
+        let verb = match (current, change.content.as_ref()) {
+            (None, None) => {
+                return Err(Rejection::new(
+                    ErrorCode::UnknownDocument,
+                    msg!(unknown_document, target),
+                ));
+            }
+            (Some(old), Some(new)) if old == new => return Ok(Reply::Done),
+            (None, Some(_)) => msg!(document_created),
+            (Some(_), Some(_)) => msg!(document_saved),
+            (Some(_), None) => msg!(document_deleted),
+        };
+
+        self.check_revision(&change)?;
+        self.check_capacity(&change)?;
+
+        let DocumentChange {
+            kind,
+            name,
+            content,
+            new_images,
+            ..
+        } = change;
+        let documents = Arc::make_mut(self);
+        // Both numbers saturate only after 2^64 changes.
+        documents.version = documents.version.saturating_add(1);
+        let version = documents.version;
+
+        let revisions = documents.revisions.entry((kind, name)).or_default();
+        let number = revisions
+            .last()
+            .map_or(0, |last| last.number)
+            .saturating_add(1);
+        revisions.push(Arc::new(DocumentRevision {
+            number,
+            version,
+            author: actor.to_owned(),
+            time: context.time,
+            content,
+        }));
+
+        for (hash, image) in new_images {
+            documents.images.entry(hash).or_insert(image);
+        }
+        documents.apply_retention();
+
+        let event = AuditEvent {
+            actor,
+            action: kind.as_str(),
+            target: &target,
+            detail: msg!(document_revision, verb, number),
+            reason,
+        };
+        audit.write(context, event);
+        Ok(Reply::Done)
+    }
+
     /// Rejects a change that was made to another revision than the current one.
     fn check_revision(&self, change: &DocumentChange) -> Result<(), Rejection> {
         // Revision 0 stands for a document that does not exist.
@@ -287,85 +370,5 @@ impl Machine {
     /// Returns the screens and presets. Clone the `Arc` to work on them outside the state's lock.
     pub fn documents(&self) -> &Arc<Documents> {
         &self.documents
-    }
-
-    /// Saves or deletes a document. Saving the current content again succeeds and changes nothing.
-    pub(crate) fn change_document(
-        &mut self,
-        change: DocumentChange,
-        actor: &str,
-        reason: &str,
-    ) -> Result<Reply, Rejection> {
-        if self.feature_level < FeatureLevel::Three {
-            return Err(Rejection::new(
-                ErrorCode::LevelNeeded,
-                msg!(documents_need_level_3),
-            ));
-        }
-
-        check_len("the actor", actor, ACTOR_LEN_MAX)?;
-        check_len("the reason", reason, REASON_LEN_MAX)?;
-        change.check()?;
-
-        let target = change.target();
-        let current = self
-            .documents
-            .current(change.kind, &change.name)
-            .map(|(_, content)| content);
-        let verb = match (current, change.content.as_ref()) {
-            (None, None) => {
-                return Err(Rejection::new(
-                    ErrorCode::UnknownDocument,
-                    msg!(unknown_document, target),
-                ));
-            }
-            (Some(old), Some(new)) if old == new => return Ok(Reply::Done),
-            (None, Some(_)) => msg!(document_created),
-            (Some(_), Some(_)) => msg!(document_saved),
-            (Some(_), None) => msg!(document_deleted),
-        };
-
-        self.documents.check_revision(&change)?;
-        self.documents.check_capacity(&change)?;
-
-        let DocumentChange {
-            kind,
-            name,
-            content,
-            new_images,
-            ..
-        } = change;
-        let time = self.time;
-        let documents = Arc::make_mut(&mut self.documents);
-        // Both numbers saturate only after 2^64 changes.
-        documents.version = documents.version.saturating_add(1);
-        let version = documents.version;
-
-        let revisions = documents.revisions.entry((kind, name)).or_default();
-        let number = revisions
-            .last()
-            .map_or(0, |last| last.number)
-            .saturating_add(1);
-        revisions.push(Arc::new(DocumentRevision {
-            number,
-            version,
-            author: actor.to_owned(),
-            time,
-            content,
-        }));
-
-        for (hash, image) in new_images {
-            documents.images.entry(hash).or_insert(image);
-        }
-        documents.apply_retention();
-
-        self.write_audit(AuditEvent {
-            actor,
-            action: kind.as_str(),
-            target: &target,
-            detail: msg!(document_revision, verb, number),
-            reason,
-        });
-        Ok(Reply::Done)
     }
 }

@@ -15,6 +15,7 @@
 use crate::outage::Work;
 use crate::reply::Effect;
 use crate::restores::RestoreRow;
+use crate::runs::running_tag;
 use crate::{FeatureLevel, Machine, TagCommand};
 use labkeeper_model::{CommandId, Name, TagPath, Value, msg};
 
@@ -127,9 +128,7 @@ impl Machine {
         };
 
         // Only a later stop ends a pause, so a run whose stop is on its way must not pause.
-        let running = self
-            .running_tag(program)
-            .and_then(|tag| self.setpoints.get(&tag));
+        let running = running_tag(&self.site, program).and_then(|tag| self.setpoints.get(&tag));
         if running.is_some_and(|setpoint| setpoint.value == Value::Bool(false)) {
             return;
         }

@@ -48,7 +48,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         // A switch-off has happened even if its owner has lost the segment before it could say so.
-        let needs_no_owner = report.has_only_switch_offs() && self.nodes.contains_key(&node);
+        let needs_no_owner = report.has_only_switch_offs() && self.nodes.contains(node);
         if !needs_no_owner {
             self.require_owner(node, segment, epoch)?;
         }

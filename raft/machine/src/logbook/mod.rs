@@ -11,11 +11,13 @@ mod store;
 pub use store::{Logbook, Note, NoteContent, NoteVersion};
 
 use crate::access::Identity;
-use crate::audit::AuditEvent;
+use crate::audit::{AuditEvent, AuditLog};
+use crate::context::Context;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len, quoted};
 use crate::{FeatureLevel, Machine, RequestOrigin};
 use labkeeper_model::access::{AccessTarget, Permission};
+use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{
     CommandId, ErrorCode, LogIndex, Message, Name, Scope, SystemAlarm, TagPath, Timestamp, msg,
 };
@@ -127,22 +129,21 @@ fn device_name(subject: &str) -> &str {
     subject.split('/').nth(1).unwrap_or(subject)
 }
 
-impl Machine {
-    /// Returns the logbook. Cloning it costs one reference count.
-    pub const fn logbook(&self) -> &Logbook {
-        &self.logbook
-    }
+/// The fields of [`LogbookOp::Edit`].
+struct NoteEdit {
+    number: u64,
+    content: Option<NoteContent>,
+    expected_revision: u32,
+    pinned: Option<bool>,
+}
 
+impl Logbook {
     /// A note needs the same permission as a comment on an alarm, on every device that it names
     /// before and after the change.
-    pub(crate) fn authorize_logbook_op(
-        &self,
-        caller: &Identity<'_>,
-        op: &LogbookOp,
-    ) -> Result<(), Rejection> {
+    pub(crate) fn authorize(&self, caller: &Identity<'_>, op: &LogbookOp) -> Result<(), Rejection> {
         let stored = match op {
             LogbookOp::Add { .. } => None,
-            LogbookOp::Edit { number, .. } => self.logbook.note(*number),
+            LogbookOp::Edit { number, .. } => self.note(*number),
             LogbookOp::Prune { .. } => {
                 return caller.require(Permission::Configure, &AccessTarget::Site);
             }
@@ -170,72 +171,28 @@ impl Machine {
             })
     }
 
-    pub(crate) fn logbook_op(
-        &mut self,
-        op: LogbookOp,
-        origin: &RequestOrigin,
-        effects: &mut Vec<Effect>,
-    ) -> Result<Reply, Rejection> {
-        check_len("the actor", &origin.actor, ACTOR_LEN_MAX)?;
-        check_len("the reason", &origin.reason, REASON_LEN_MAX)?;
-        if self.feature_level < FeatureLevel::Three {
-            return Err(Rejection::new(
-                ErrorCode::LevelNeeded,
-                msg!(logbook_needs_level_3),
-            ));
-        }
-        op.check()?;
-        match op {
-            LogbookOp::Add {
-                request_id,
-                content,
-                pinned,
-            } => self.add_note(request_id, content, pinned, &origin.actor)?,
-            LogbookOp::Edit {
-                number,
-                content,
-                expected_revision,
-                pinned,
-            } => {
-                self.edit_note(number, content, expected_revision, pinned, &origin.actor)?;
-            }
-            LogbookOp::Prune {
-                before_ms,
-                exported,
-            } => self.prune_notes(before_ms, exported, origin),
-        }
-
-        let alarm = SystemAlarm::LogbookFull.site_id();
-        let text = msg!(logbook_almost_full);
-        self.set_internal_alarm(
-            &alarm,
-            self.logbook.bytes() >= LOGBOOK_ALARM_BYTES,
-            SystemAlarm::LogbookFull.priority(),
-            text,
-            effects,
-        );
-        Ok(Reply::Done)
-    }
-
     fn add_note(
         &mut self,
+        context: &Context,
         request_id: CommandId,
         content: NoteContent,
         pinned: bool,
         actor: &str,
+        audit: &mut AuditLog,
     ) -> Result<(), Rejection> {
-        let current = self.new_note_version(content, None, actor)?;
+        let current = self.new_note_version(context, content, None, actor)?;
         // The number saturates after 2^64 notes, which no site can write.
-        let number = self.logbook.last_number().saturating_add(1);
+        let number = self.last_number().saturating_add(1);
         let note = Note {
             number,
             request_id,
             earlier: Vec::new(),
             current,
             pinned,
-            log_index: self.applied,
+            log_index: context.applied,
         };
         self.store_note(
+            context,
             note,
             if pinned {
                 msg!(note_added_and_pinned)
@@ -244,19 +201,25 @@ impl Machine {
             },
             "",
             actor,
+            audit,
         )
     }
 
     fn edit_note(
         &mut self,
-        number: u64,
-        content: Option<NoteContent>,
-        expected_revision: u32,
-        pinned: Option<bool>,
+        context: &Context,
+        edit: NoteEdit,
         actor: &str,
+        audit: &mut AuditLog,
     ) -> Result<(), Rejection> {
+        let NoteEdit {
+            number,
+            content,
+            expected_revision,
+            pinned,
+        } = edit;
         let unknown = || Rejection::new(ErrorCode::UnknownNote, msg!(unknown_note, number));
-        let mut note = self.logbook.note(number).ok_or_else(unknown)?.clone();
+        let mut note = self.note(number).ok_or_else(unknown)?.clone();
         let before = note.current.content.text.clone();
         let mut changes = Vec::new();
         if let Some(content) = content {
@@ -274,7 +237,8 @@ impl Machine {
                         NOTE_VERSIONS_MAX
                     )));
                 }
-                let version = self.new_note_version(content, Some(&note.current.content), actor)?;
+                let version =
+                    self.new_note_version(context, content, Some(&note.current.content), actor)?;
                 let replaced = std::mem::replace(&mut note.current, version);
                 note.earlier.push(replaced);
                 changes.push(msg!(note_edited));
@@ -291,18 +255,26 @@ impl Machine {
         if changes.is_empty() {
             return Ok(());
         }
-        note.log_index = self.applied;
-        self.store_note(note, Message::join(changes, msg!(and)), &before, actor)
+        note.log_index = context.applied;
+        self.store_note(
+            context,
+            note,
+            Message::join(changes, msg!(and)),
+            &before,
+            actor,
+            audit,
+        )
     }
 
     /// Completes and validates the content of a new version.
     fn new_note_version(
         &self,
+        context: &Context,
         content: NoteContent,
         previous: Option<&NoteContent>,
         actor: &str,
     ) -> Result<NoteVersion, Rejection> {
-        let written_ms = self.time.as_millis();
+        let written_ms = context.time.as_millis();
         let at_ms = content
             .at_ms
             .or(previous.and_then(|previous| previous.at_ms))
@@ -317,7 +289,7 @@ impl Machine {
             let path = if is_unchanged {
                 subject.clone()
             } else {
-                self.resolve_note_subject(subject)?
+                resolve_note_subject(&context.site, subject)?
             };
             if !about.contains(&path) {
                 about.push(path);
@@ -332,46 +304,29 @@ impl Machine {
             author: actor.to_owned(),
             written_ms,
         };
-        if self.logbook.bytes() + version.bytes() > LOGBOOK_BYTES_MAX {
+        if self.bytes() + version.bytes() > LOGBOOK_BYTES_MAX {
             return Err(Rejection::new(ErrorCode::LogbookFull, msg!(logbook_full)));
         }
         Ok(version)
     }
 
-    /// Returns the full path of a configured tag or device.
-    fn resolve_note_subject(&self, subject: &str) -> Result<String, Rejection> {
-        if TagPath::parse(subject).is_ok_and(|tag| self.site.tag(&tag).is_some()) {
-            return Ok(subject.to_owned());
-        }
-        let name = device_name(subject);
-        let path = self
-            .site
-            .devices
-            .get(name)
-            .map(|device| format!("{}/{name}", device.segment));
-        path.filter(|path| subject == name || subject == path.as_str())
-            .ok_or_else(|| {
-                Rejection::new(
-                    ErrorCode::UnknownTag,
-                    msg!(unknown_note_subject, quoted(subject)),
-                )
-            })
-    }
-
     /// Stores a new or changed note, and writes its audit entry.
     fn store_note(
         &mut self,
+        context: &Context,
         note: Note,
         change: Message,
         text_before: &str,
         actor: &str,
+        audit: &mut AuditLog,
     ) -> Result<(), Rejection> {
         let content = &note.current.content;
         if note.pinned && content.about.is_empty() {
             return Err(bad_request(msg!(pinned_note_must_name_tag_or_device)));
         }
         let detail = msg!(note_changed, note.number, change);
-        self.audit_change(
+        audit.write_change(
+            context,
             AuditEvent {
                 actor,
                 action: "note",
@@ -382,27 +337,125 @@ impl Machine {
             text_before,
             &content.text,
         );
-        self.logbook.insert(note);
+        self.insert(note);
         Ok(())
     }
 
-    fn prune_notes(&mut self, before_ms: i64, exported: LogIndex, origin: &RequestOrigin) {
-        let count_before = self.logbook.count();
-        self.logbook.remove_where(|note| {
+    fn prune_notes(
+        &mut self,
+        context: &Context,
+        before_ms: i64,
+        exported: LogIndex,
+        origin: &RequestOrigin,
+        audit: &mut AuditLog,
+    ) {
+        let count_before = self.count();
+        self.remove_where(|note| {
             !note.pinned && note.end_ms() < before_ms && note.log_index <= exported
         });
-        let remaining = self.logbook.count();
+        let remaining = self.count();
         let detail = msg!(
             notes_pruned,
             count_before.saturating_sub(remaining),
             remaining
         );
-        self.write_audit(AuditEvent {
+        let event = AuditEvent {
             actor: &origin.actor,
             action: "note",
             target: "logbook",
             detail,
             reason: &origin.reason,
-        });
+        };
+        audit.write(context, event);
     }
+}
+
+impl Machine {
+    /// Returns the logbook. Cloning it costs one reference count.
+    pub const fn logbook(&self) -> &Logbook {
+        &self.logbook
+    }
+
+    pub(crate) fn logbook_op(
+        &mut self,
+        op: LogbookOp,
+        origin: &RequestOrigin,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
+        check_len("the actor", &origin.actor, ACTOR_LEN_MAX)?;
+        check_len("the reason", &origin.reason, REASON_LEN_MAX)?;
+        if self.feature_level < FeatureLevel::Three {
+            return Err(Rejection::new(
+                ErrorCode::LevelNeeded,
+                msg!(logbook_needs_level_3),
+            ));
+        }
+        op.check()?;
+        let context = self.context();
+        match op {
+            LogbookOp::Add {
+                request_id,
+                content,
+                pinned,
+            } => self.logbook.add_note(
+                &context,
+                request_id,
+                content,
+                pinned,
+                &origin.actor,
+                &mut self.audit,
+            )?,
+            LogbookOp::Edit {
+                number,
+                content,
+                expected_revision,
+                pinned,
+            } => {
+                let edit = NoteEdit {
+                    number,
+                    content,
+                    expected_revision,
+                    pinned,
+                };
+                self.logbook
+                    .edit_note(&context, edit, &origin.actor, &mut self.audit)?;
+            }
+            LogbookOp::Prune {
+                before_ms,
+                exported,
+            } => self
+                .logbook
+                .prune_notes(&context, before_ms, exported, origin, &mut self.audit),
+        }
+
+        let alarm = SystemAlarm::LogbookFull.site_id();
+        let text = msg!(logbook_almost_full);
+        self.set_internal_alarm(
+            &alarm,
+            self.logbook.bytes() >= LOGBOOK_ALARM_BYTES,
+            SystemAlarm::LogbookFull.priority(),
+            text,
+            effects,
+        );
+        Ok(Reply::Done)
+    }
+}
+
+/// Returns the full path of a configured tag or device.
+fn resolve_note_subject(site: &SiteSpec, subject: &str) -> Result<String, Rejection> {
+    if TagPath::parse(subject).is_ok_and(|tag| site.tag(&tag).is_some()) {
+        return Ok(subject.to_owned());
+    }
+    let name = device_name(subject);
+    let path = site
+        .devices
+        .get(name)
+        .map(|device| format!("{}/{name}", device.segment));
+    path.filter(|path| subject == name || subject == path.as_str())
+        .ok_or_else(|| {
+            Rejection::new(
+                ErrorCode::UnknownTag,
+                msg!(unknown_note_subject, quoted(subject)),
+            )
+        })
 }

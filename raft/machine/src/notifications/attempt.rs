@@ -8,7 +8,11 @@
 //! that does not accept its address. The order of the nodes is the same in each attempt, so the node
 //! that knows of a server's rate limit is asked before those that do not.
 
-use super::{PendingNotification, TEST_TRANSITION};
+use super::{Outbox, PendingNotification, TEST_TRANSITION};
+use crate::alarms::Alarms;
+use crate::cluster::nodes::Nodes;
+use crate::context::Context;
+use crate::ownership::session::Sessions;
 use crate::text::{MESSAGE_LEN_MAX, truncate};
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::{NodeId, Timestamp};
@@ -62,6 +66,74 @@ impl OpenAttempt {
     }
 }
 
+impl Outbox {
+    /// Records which nodes had failed when a notification was delivered. A broken uplink would
+    /// otherwise stay hidden until the last working node fails.
+    pub(super) fn record_failed_senders(&mut self, nodes: &Nodes, number: u64) {
+        let Some(pending) = self.pending().get(&number).cloned() else {
+            return;
+        };
+
+        let failures = pending.open_attempt.as_ref().map(|attempt| {
+            let names: Vec<String> = attempt.tried.iter().map(|node| nodes.name(*node)).collect();
+            let text = format!("{}: {}", names.join(", "), attempt.error);
+            truncate(text, MESSAGE_LEN_MAX)
+        });
+        self.set_failed_senders(&pending.route, failures);
+    }
+
+    /// Gives the next node its turn, or ends the attempt.
+    pub(super) fn record_node_failure(
+        &mut self,
+        context: &Context,
+        alarms: &Alarms,
+        nodes: &Nodes,
+        sessions: &Sessions,
+        failure: NodeFailure,
+    ) {
+        if context.feature_level < FeatureLevel::Five || !nodes.contains(failure.node) {
+            return;
+        }
+        let Some(pending) = self.pending().get(&failure.number) else {
+            return;
+        };
+        if pending.attempts.saturating_add(1) != failure.attempt {
+            return;
+        }
+
+        let mut pending = PendingNotification::clone(pending);
+        pending.posted |= failure.posted;
+        pending.mailed |= failure.mailed;
+
+        let mut attempt = pending.open_attempt.take().unwrap_or_default();
+        if !attempt.tried.is_empty() && is_turn_over(&pending, context.time) {
+            let silent_node = untried_node(alarms, nodes, sessions, &attempt);
+            attempt.tried.extend(silent_node);
+        }
+
+        let is_decisive = attempt.tried.is_empty() || failure.ends_attempt;
+        attempt.is_permanent = failure.is_permanent && (is_decisive || attempt.is_permanent);
+        attempt.tried.insert(failure.node);
+        attempt.add_error(&nodes.name(failure.node), failure.error);
+
+        if failure.ends_attempt || untried_node(alarms, nodes, sessions, &attempt).is_none() {
+            self.replace(pending);
+            self.record_failed_attempt(
+                context,
+                alarms,
+                failure.number,
+                failure.attempt,
+                attempt.error,
+                attempt.is_permanent,
+            );
+        } else {
+            pending.open_attempt = Some(attempt);
+            pending.next = context.time;
+            self.replace(pending);
+        }
+    }
+}
+
 impl Machine {
     /// Returns the node that sends a notification after another node's failure; `None` if it is the
     /// leader's turn.
@@ -70,7 +142,7 @@ impl Machine {
         if is_turn_over(pending, now) {
             return None;
         }
-        self.untried_node(attempt)
+        untried_node(&self.alarms, &self.nodes, &self.sessions, attempt)
     }
 
     /// Returns whether a node that expects a timeout may give up its turn early. Another node must
@@ -87,77 +159,20 @@ impl Machine {
         let stats = self.notifications.routes().get(&pending.route);
         pending.open_attempt.is_some() || stats.is_some_and(|stats| stats.failed_senders.is_some())
     }
+}
 
-    /// Returns the next node. A stalled one comes last, because it may not notice its turn.
-    fn untried_node(&self, attempt: &OpenAttempt) -> Option<NodeId> {
-        self.sessions
-            .iter()
-            .filter(|(node, session)| session.alive && !attempt.tried.contains(*node))
-            .map(|(node, _)| *node)
-            .min_by_key(|node| self.stall_cause(*node).is_some())
-    }
-
-    /// Records which nodes had failed when a notification was delivered. A broken uplink would
-    /// otherwise stay hidden until the last working node fails.
-    pub(super) fn record_failed_senders(&mut self, number: u64) {
-        let Some(pending) = self.notifications.pending().get(&number).cloned() else {
-            return;
-        };
-
-        let failures = pending.open_attempt.as_ref().map(|attempt| {
-            let names: Vec<String> = attempt
-                .tried
-                .iter()
-                .map(|node| self.node_name(*node))
-                .collect();
-            let text = format!("{}: {}", names.join(", "), attempt.error);
-            truncate(text, MESSAGE_LEN_MAX)
-        });
-        self.notifications
-            .set_failed_senders(&pending.route, failures);
-    }
-
-    /// Gives the next node its turn, or ends the attempt.
-    pub(super) fn record_node_failure(&mut self, failure: NodeFailure) {
-        if self.feature_level < FeatureLevel::Five || !self.nodes.contains_key(&failure.node) {
-            return;
-        }
-        let Some(pending) = self.notifications.pending().get(&failure.number) else {
-            return;
-        };
-        if pending.attempts.saturating_add(1) != failure.attempt {
-            return;
-        }
-
-        let mut pending = PendingNotification::clone(pending);
-        pending.posted |= failure.posted;
-        pending.mailed |= failure.mailed;
-
-        let mut attempt = pending.open_attempt.take().unwrap_or_default();
-        if !attempt.tried.is_empty() && is_turn_over(&pending, self.time) {
-            let silent_node = self.untried_node(&attempt);
-            attempt.tried.extend(silent_node);
-        }
-
-        let is_decisive = attempt.tried.is_empty() || failure.ends_attempt;
-        attempt.is_permanent = failure.is_permanent && (is_decisive || attempt.is_permanent);
-        attempt.tried.insert(failure.node);
-        attempt.add_error(&self.node_name(failure.node), failure.error);
-
-        if failure.ends_attempt || self.untried_node(&attempt).is_none() {
-            self.notifications.replace(pending);
-            self.record_failed_attempt(
-                failure.number,
-                failure.attempt,
-                attempt.error,
-                attempt.is_permanent,
-            );
-        } else {
-            pending.open_attempt = Some(attempt);
-            pending.next = self.time;
-            self.notifications.replace(pending);
-        }
-    }
+/// Returns the next node. A stalled one comes last, because it may not notice its turn.
+fn untried_node(
+    alarms: &Alarms,
+    nodes: &Nodes,
+    sessions: &Sessions,
+    attempt: &OpenAttempt,
+) -> Option<NodeId> {
+    sessions
+        .alive()
+        .map(|(node, _)| node)
+        .filter(|node| !attempt.tried.contains(node))
+        .min_by_key(|node| alarms.stall_cause(nodes, *node).is_some())
 }
 
 fn is_turn_over(pending: &PendingNotification, now: Timestamp) -> bool {

@@ -32,7 +32,11 @@ pub use attempt::{NodeFailure, OpenAttempt};
 pub use outbox::{ATTEMPTS_MAX, GIVEN_UP_MAX, OUTBOX_MAX, Outbox, PendingNotification, RouteStats};
 pub use repeat::{Repeat, RepeatTimers};
 
-use crate::audit::{AuditEvent, SYSTEM_ACTOR};
+use crate::alarms::Alarms;
+use crate::audit::{AuditEvent, AuditLog, SYSTEM_ACTOR};
+use crate::cluster::nodes::Nodes;
+use crate::context::Context;
+use crate::ownership::session::Sessions;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, MESSAGE_LEN_MAX, REASON_LEN_MAX, check_len, truncate};
 use crate::{FeatureLevel, Machine};
@@ -113,6 +117,294 @@ pub const REPEAT_TRANSITION: &str = "REPEATED";
 /// A server restarts in that time, and another person can still act on the undelivered alarm.
 const ATTEMPTS_BEFORE_ALARM: u32 = 5;
 
+impl Outbox {
+    pub(crate) fn apply(
+        &mut self,
+        context: &Context,
+        alarms: &Alarms,
+        nodes: &Nodes,
+        sessions: &Sessions,
+        command: NotificationCommand,
+    ) -> Result<Reply, Rejection> {
+        match command {
+            NotificationCommand::Sent { numbers } => {
+                for number in numbers {
+                    self.record_delivery(context, nodes, number);
+                }
+            }
+            NotificationCommand::Failed {
+                number,
+                attempt,
+                error,
+            } => self.record_failed_attempt(context, alarms, number, attempt, error, false),
+            NotificationCommand::FailedPermanently {
+                number,
+                attempt,
+                error,
+            } => self.record_failed_attempt(context, alarms, number, attempt, error, true),
+            NotificationCommand::NodeFailed(failure) => {
+                self.record_node_failure(context, alarms, nodes, sessions, failure)
+            }
+            NotificationCommand::Posted { number } => {
+                for earlier in self.overtaken_by(context, number) {
+                    self.mark_posted(earlier.number);
+                }
+                self.mark_posted(number);
+            }
+            NotificationCommand::RecipientsRefused { route, error }
+                if context.site.routes.contains_key(&route) =>
+            {
+                self.set_refused_recipients(&route, truncate(error, MESSAGE_LEN_MAX));
+            }
+            NotificationCommand::TestResponse { route, text }
+                if context.site.routes.contains_key(&route) =>
+            {
+                self.set_test_response(&route, truncate(text, MESSAGE_LEN_MAX));
+            }
+            NotificationCommand::ZoneOffsets(table) => {
+                self.record_zone_offsets(context, alarms, table)
+            }
+            // The route has been removed since.
+            NotificationCommand::RecipientsRefused { .. }
+            | NotificationCommand::TestResponse { .. } => {}
+        }
+
+        Ok(Reply::Done)
+    }
+
+    /// Returns the failed notifications that must not arrive after this one.
+    fn overtaken_by(&self, context: &Context, number: u64) -> Vec<Arc<PendingNotification>> {
+        let Some(later) = self
+            .pending()
+            .get(&number)
+            .filter(|later| keeps_order(context, &later.route))
+        else {
+            return vec![];
+        };
+
+        self.pending()
+            .values()
+            .filter(|earlier| earlier.attempts > 0 && earlier.precedes(later))
+            .cloned()
+            .collect()
+    }
+
+    pub(crate) fn queue(&mut self, context: &Context, route: &Name, notification: &Notification) {
+        // A message names one segment, which must be one that its route has asked for.
+        let mut notification = notification.clone();
+        if let Some(spec) = context.site.routes.get(route)
+            && !spec.segments.is_empty()
+        {
+            notification
+                .segments
+                .retain(|segment| spec.segments.contains(segment));
+        }
+
+        self.push(
+            route,
+            &notification,
+            context.applied,
+            context.time,
+            context.feature_level,
+        );
+        if keeps_order(context, route) {
+            self.retry_predecessor(context.time);
+        }
+    }
+
+    fn record_delivery(&mut self, context: &Context, nodes: &Nodes, number: u64) {
+        self.record_failed_senders(nodes, number);
+        for earlier in self.overtaken_by(context, number) {
+            self.abandon(&earlier, msg!(notification_overtaken));
+        }
+
+        if context.feature_level >= FeatureLevel::Four {
+            self.mark_sent_and_recover(number, context.time, context.feature_level);
+        } else {
+            self.mark_sent(number, context.time);
+        }
+    }
+
+    fn record_failed_attempt(
+        &mut self,
+        context: &Context,
+        alarms: &Alarms,
+        number: u64,
+        attempt: u32,
+        error: String,
+        is_permanent: bool,
+    ) {
+        let error = truncate(error, MESSAGE_LEN_MAX);
+        if context.feature_level < FeatureLevel::Four {
+            self.mark_failed(number, attempt, &error, context.time);
+            return;
+        }
+
+        let is_refused = is_permanent && context.feature_level >= FeatureLevel::Six;
+        let Some(pending) = self.reschedule(number, attempt, &error, is_refused, context.time)
+        else {
+            return;
+        };
+
+        let keeps_failing = if context.feature_level >= FeatureLevel::Five {
+            attempt >= ATTEMPTS_BEFORE_ALARM
+        } else {
+            attempt >= ATTEMPTS_MAX
+        };
+        if attempt >= ATTEMPTS_MAX && !self.announces_active_alarm(alarms, &pending) {
+            self.give_up(&pending, msg!(failed_after_attempts, error, attempt));
+        } else if (is_permanent || keeps_failing) && !pending.is_about_own_route() {
+            self.set_failing(&pending.route, error.into());
+        }
+    }
+
+    /// Returns whether a notification is its route's latest one about an active alarm. A recurring
+    /// alarm thus cannot fill the outbox.
+    fn announces_active_alarm(&self, alarms: &Alarms, pending: &PendingNotification) -> bool {
+        let alarm = alarms.records().get(&pending.alarm);
+        let is_active = alarm.is_some_and(|alarm| alarm.condition.is_active());
+        if !is_active || pending.transition.starts_with(CLEARED_PREFIX) {
+            return false;
+        }
+
+        !self
+            .pending()
+            .values()
+            .filter(|other| other.number > pending.number)
+            .any(|other| other.route == pending.route && other.alarm == pending.alarm)
+    }
+
+    /// Queues a test notification for one route, regardless of the route's filters. It tests only
+    /// the delivery.
+    pub(crate) fn test_route(
+        &mut self,
+        context: &Context,
+        route: &Name,
+        actor: &str,
+        reason: &str,
+        audit: &mut AuditLog,
+    ) -> Result<Reply, Rejection> {
+        check_len("the actor", actor, ACTOR_LEN_MAX)?;
+        check_len("the reason", reason, REASON_LEN_MAX)?;
+        if !context.site.routes.contains_key(route) {
+            return Err(Rejection::new(
+                ErrorCode::UnknownRoute,
+                msg!(unknown_route, route),
+            ));
+        }
+
+        let alarm = AlarmId::notify_test(route);
+        let text = context.stored(msg!(route_test, actor, route, reason), MESSAGE_LEN_MAX);
+        let notification = Notification {
+            alarm,
+            occurrence: 0,
+            transition: TEST_TRANSITION,
+            state: String::new(),
+            priority: Priority::Diagnostic,
+            segments: BTreeSet::new(),
+            text,
+        };
+        self.push(
+            route,
+            &notification,
+            context.applied,
+            context.time,
+            context.feature_level,
+        );
+
+        let event = AuditEvent {
+            actor,
+            action: "notify",
+            target: route.as_str(),
+            detail: msg!(route_tested),
+            reason,
+        };
+        audit.write(context, event);
+        Ok(Reply::Done)
+    }
+
+    /// Returns the routes that send a notification at this time.
+    pub(crate) fn routes_for(
+        &self,
+        context: &Context,
+        notification: &Notification,
+        at: Timestamp,
+    ) -> Vec<Name> {
+        let ignores_filters = self.is_unheard_route_failure(context, notification, at);
+
+        let mut routes = Vec::new();
+        for (name, spec) in &context.site.routes {
+            let is_fallback = ignores_filters
+                && route::is_in_hours(spec, at, self.offsets(&context.site))
+                && notification.alarm != AlarmId::notify_failed(name);
+            if is_fallback || route::accepts(spec, notification, at, self.offsets(&context.site)) {
+                routes.push(name.clone());
+            }
+        }
+        routes
+    }
+
+    /// Returns whether a notification is about a failing route, and matches no other working route.
+    /// On a site whose routes all have filters, nobody would learn of the failure.
+    fn is_unheard_route_failure(
+        &self,
+        context: &Context,
+        notification: &Notification,
+        at: Timestamp,
+    ) -> bool {
+        let is_subject = |name: &Name| notification.alarm == AlarmId::notify_failed(name);
+        if context.feature_level < FeatureLevel::Five || !context.site.routes.keys().any(is_subject)
+        {
+            return false;
+        }
+
+        !context.site.routes.iter().any(|(name, spec)| {
+            let stats = self.routes().get(name);
+            let is_working = stats.is_none_or(|stats| stats.failing.is_none());
+            is_working
+                && !is_subject(name)
+                && route::accepts(spec, notification, at, self.offsets(&context.site))
+        })
+    }
+
+    /// Queues a notification once for each route that sends it.
+    pub(crate) fn notify(&mut self, context: &Context, notification: &Notification) {
+        for route in self.routes_for(context, notification, context.time) {
+            self.queue(context, &route, notification);
+        }
+    }
+
+    /// Queues a notification for each route that `is_selected` and whose filters matched at
+    /// `raised_at`, when the alarm was raised. A route with `repeat` may also have sent the alarm
+    /// later.
+    pub(crate) fn notify_told_routes(
+        &mut self,
+        context: &Context,
+        notification: &Notification,
+        raised_at: Timestamp,
+        is_selected: fn(&RouteSpec) -> bool,
+    ) {
+        let site = &context.site;
+        for (route, spec) in site.routes.iter().filter(|(_, spec)| is_selected(spec)) {
+            let mut sent_at = raised_at;
+            if spec.repeat.is_some()
+                && let Some(schedule) = route::schedule(spec, self.offsets(&context.site))
+            {
+                sent_at = schedule
+                    .first_between(raised_at, context.time)
+                    .unwrap_or(context.time);
+            }
+
+            if self
+                .routes_for(context, notification, sent_at)
+                .contains(route)
+            {
+                self.queue(context, route, notification);
+            }
+        }
+    }
+}
+
 impl Machine {
     /// Returns the pending notifications, oldest first.
     pub fn pending_notifications(&self) -> impl Iterator<Item = &Arc<PendingNotification>> {
@@ -146,282 +438,6 @@ impl Machine {
             .min()
     }
 
-    pub(crate) fn notifications_command(
-        &mut self,
-        command: NotificationCommand,
-    ) -> Result<Reply, Rejection> {
-        match command {
-            NotificationCommand::Sent { numbers } => {
-                for number in numbers {
-                    self.record_delivery(number);
-                }
-            }
-            NotificationCommand::Failed {
-                number,
-                attempt,
-                error,
-            } => self.record_failed_attempt(number, attempt, error, false),
-            NotificationCommand::FailedPermanently {
-                number,
-                attempt,
-                error,
-            } => self.record_failed_attempt(number, attempt, error, true),
-            NotificationCommand::NodeFailed(failure) => self.record_node_failure(failure),
-            NotificationCommand::Posted { number } => {
-                for earlier in self.overtaken_by(number) {
-                    self.notifications.mark_posted(earlier.number);
-                }
-                self.notifications.mark_posted(number);
-            }
-            NotificationCommand::RecipientsRefused { route, error }
-                if self.site.routes.contains_key(&route) =>
-            {
-                self.notifications
-                    .set_refused_recipients(&route, truncate(error, MESSAGE_LEN_MAX));
-            }
-            NotificationCommand::TestResponse { route, text }
-                if self.site.routes.contains_key(&route) =>
-            {
-                self.notifications
-                    .set_test_response(&route, truncate(text, MESSAGE_LEN_MAX));
-            }
-            NotificationCommand::ZoneOffsets(table) => self.record_zone_offsets(table),
-            // The route has been removed since.
-            NotificationCommand::RecipientsRefused { .. }
-            | NotificationCommand::TestResponse { .. } => {}
-        }
-
-        Ok(Reply::Done)
-    }
-
-    /// Returns whether a route's recipient tracks the state of alarms, and must therefore get their
-    /// changes in order.
-    fn keeps_order(&self, route: &Name) -> bool {
-        self.feature_level >= FeatureLevel::Four
-            && self
-                .site
-                .routes
-                .get(route)
-                .is_some_and(|spec| spec.resolved)
-    }
-
-    /// Returns the failed notifications that must not arrive after this one.
-    fn overtaken_by(&self, number: u64) -> Vec<Arc<PendingNotification>> {
-        let Some(later) = self
-            .notifications
-            .pending()
-            .get(&number)
-            .filter(|later| self.keeps_order(&later.route))
-        else {
-            return vec![];
-        };
-
-        self.pending_notifications()
-            .filter(|earlier| earlier.attempts > 0 && earlier.precedes(later))
-            .cloned()
-            .collect()
-    }
-
-    pub(crate) fn queue_notification(&mut self, route: &Name, notification: &Notification) {
-        // A message names one segment, which must be one that its route has asked for.
-        let mut notification = notification.clone();
-        if let Some(spec) = self.site.routes.get(route)
-            && !spec.segments.is_empty()
-        {
-            notification
-                .segments
-                .retain(|segment| spec.segments.contains(segment));
-        }
-
-        self.notifications.push(
-            route,
-            &notification,
-            self.applied,
-            self.time,
-            self.feature_level,
-        );
-        if self.keeps_order(route) {
-            self.notifications.retry_predecessor(self.time);
-        }
-    }
-
-    fn record_delivery(&mut self, number: u64) {
-        self.record_failed_senders(number);
-        for earlier in self.overtaken_by(number) {
-            self.notifications
-                .abandon(&earlier, msg!(notification_overtaken));
-        }
-
-        if self.feature_level >= FeatureLevel::Four {
-            self.notifications
-                .mark_sent_and_recover(number, self.time, self.feature_level);
-        } else {
-            self.notifications.mark_sent(number, self.time);
-        }
-    }
-
-    fn record_failed_attempt(
-        &mut self,
-        number: u64,
-        attempt: u32,
-        error: String,
-        is_permanent: bool,
-    ) {
-        let error = truncate(error, MESSAGE_LEN_MAX);
-        if self.feature_level < FeatureLevel::Four {
-            self.notifications
-                .mark_failed(number, attempt, &error, self.time);
-            return;
-        }
-
-        let is_refused = is_permanent && self.feature_level >= FeatureLevel::Six;
-        let Some(pending) = self
-            .notifications
-            .reschedule(number, attempt, &error, is_refused, self.time)
-        else {
-            return;
-        };
-
-        let keeps_failing = if self.feature_level >= FeatureLevel::Five {
-            attempt >= ATTEMPTS_BEFORE_ALARM
-        } else {
-            attempt >= ATTEMPTS_MAX
-        };
-        if attempt >= ATTEMPTS_MAX && !self.announces_active_alarm(&pending) {
-            self.notifications
-                .give_up(&pending, msg!(failed_after_attempts, error, attempt));
-        } else if (is_permanent || keeps_failing) && !pending.is_about_own_route() {
-            self.notifications.set_failing(&pending.route, error.into());
-        }
-    }
-
-    /// Returns whether a notification is its route's latest one about an active alarm. A recurring
-    /// alarm thus cannot fill the outbox.
-    fn announces_active_alarm(&self, pending: &PendingNotification) -> bool {
-        let alarm = self.alarms.records().get(&pending.alarm);
-        let is_active = alarm.is_some_and(|alarm| alarm.condition.is_active());
-        if !is_active || pending.transition.starts_with(CLEARED_PREFIX) {
-            return false;
-        }
-
-        !self
-            .pending_notifications()
-            .filter(|other| other.number > pending.number)
-            .any(|other| other.route == pending.route && other.alarm == pending.alarm)
-    }
-
-    /// Queues a test notification for one route, regardless of the route's filters. It tests only
-    /// the delivery.
-    pub(crate) fn test_route(
-        &mut self,
-        route: &Name,
-        actor: &str,
-        reason: &str,
-    ) -> Result<Reply, Rejection> {
-        check_len("the actor", actor, ACTOR_LEN_MAX)?;
-        check_len("the reason", reason, REASON_LEN_MAX)?;
-        if !self.site.routes.contains_key(route) {
-            return Err(Rejection::new(
-                ErrorCode::UnknownRoute,
-                msg!(unknown_route, route),
-            ));
-        }
-
-        let alarm = AlarmId::notify_test(route);
-        let text = self.stored(msg!(route_test, actor, route, reason), MESSAGE_LEN_MAX);
-        let notification = Notification {
-            alarm,
-            occurrence: 0,
-            transition: TEST_TRANSITION,
-            state: String::new(),
-            priority: Priority::Diagnostic,
-            segments: BTreeSet::new(),
-            text,
-        };
-        self.notifications.push(
-            route,
-            &notification,
-            self.applied,
-            self.time,
-            self.feature_level,
-        );
-
-        self.write_audit(AuditEvent {
-            actor,
-            action: "notify",
-            target: route.as_str(),
-            detail: msg!(route_tested),
-            reason,
-        });
-        Ok(Reply::Done)
-    }
-
-    /// Returns the routes that send a notification at this time.
-    pub(crate) fn routes_for(&self, notification: &Notification, at: Timestamp) -> Vec<Name> {
-        let ignores_filters = self.is_unheard_route_failure(notification, at);
-
-        let mut routes = Vec::new();
-        for (name, spec) in &self.site.routes {
-            let is_fallback = ignores_filters
-                && route::is_in_hours(spec, at, self.zone_offsets())
-                && notification.alarm != AlarmId::notify_failed(name);
-            if is_fallback || route::accepts(spec, notification, at, self.zone_offsets()) {
-                routes.push(name.clone());
-            }
-        }
-        routes
-    }
-
-    /// Returns whether a notification is about a failing route, and matches no other working route.
-    /// On a site whose routes all have filters, nobody would learn of the failure.
-    fn is_unheard_route_failure(&self, notification: &Notification, at: Timestamp) -> bool {
-        let is_subject = |name: &Name| notification.alarm == AlarmId::notify_failed(name);
-        if self.feature_level < FeatureLevel::Five || !self.site.routes.keys().any(is_subject) {
-            return false;
-        }
-
-        !self.site.routes.iter().any(|(name, spec)| {
-            let stats = self.notifications.routes().get(name);
-            let is_working = stats.is_none_or(|stats| stats.failing.is_none());
-            is_working
-                && !is_subject(name)
-                && route::accepts(spec, notification, at, self.zone_offsets())
-        })
-    }
-
-    /// Queues a notification once for each route that sends it.
-    pub(crate) fn notify(&mut self, notification: &Notification) {
-        for route in self.routes_for(notification, self.time) {
-            self.queue_notification(&route, notification);
-        }
-    }
-
-    /// Queues a notification for each route that `is_selected` and whose filters matched at
-    /// `raised_at`, when the alarm was raised. A route with `repeat` may also have sent the alarm
-    /// later.
-    pub(crate) fn notify_told_routes(
-        &mut self,
-        notification: &Notification,
-        raised_at: Timestamp,
-        is_selected: fn(&RouteSpec) -> bool,
-    ) {
-        let site = Arc::clone(&self.site);
-        for (route, spec) in site.routes.iter().filter(|(_, spec)| is_selected(spec)) {
-            let mut sent_at = raised_at;
-            if spec.repeat.is_some()
-                && let Some(schedule) = route::schedule(spec, self.zone_offsets())
-            {
-                sent_at = schedule
-                    .first_between(raised_at, self.time)
-                    .unwrap_or(self.time);
-            }
-
-            if self.routes_for(notification, sent_at).contains(route) {
-                self.queue_notification(route, notification);
-            }
-        }
-    }
-
     /// Runs after each command. Drops the data of removed routes, and raises and clears the alarms
     /// about failing routes. Raising such an alarm queues further notifications. The loop still
     /// terminates, because each route's alarm is raised only once.
@@ -430,7 +446,8 @@ impl Machine {
             let site = Arc::clone(&self.site);
             self.notifications
                 .retain_routes(|route| site.routes.contains_key(route));
-            self.reconfigure_repeats();
+            self.notifications
+                .reconfigure_repeats(&self.context(), &self.alarms);
         }
 
         while let Some(route) = self.notifications.pop_dirty_route() {
@@ -475,4 +492,15 @@ impl Machine {
             effects,
         );
     }
+}
+
+/// Returns whether a route's recipient tracks the state of alarms, and must therefore get their
+/// changes in order.
+fn keeps_order(context: &Context, route: &Name) -> bool {
+    context.feature_level >= FeatureLevel::Four
+        && context
+            .site
+            .routes
+            .get(route)
+            .is_some_and(|spec| spec.resolved)
 }

@@ -4,14 +4,15 @@
 //! Each unacknowledged alarm has one timer for each such route. The route's filters apply when the
 //! timer fires. It also fires when the route's hours begin, so a new shift gets the open alarms.
 
-use super::{OUTBOX_MAX, route};
+use super::{OUTBOX_MAX, Outbox, route};
 use crate::Machine;
+use crate::alarms::{Alarms, repeat_notification};
 use crate::cluster::time_correction::TimeStep;
+use crate::context::Context;
 use labkeeper_alarm::{Ack, Alarm};
 use labkeeper_model::site::{RouteSpec, ZoneOffset};
 use labkeeper_model::{AlarmId, Name, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 /// The number of pending notifications from which repeats are skipped. The other half of the outbox
 /// stays free, so that repeats do not displace the first notification of an alarm.
@@ -82,10 +83,16 @@ fn next_repeat(spec: &RouteSpec, now: Timestamp, offsets: &[ZoneOffset]) -> Time
     start.map_or(after_interval, |start| start.min(after_interval))
 }
 
-impl Machine {
+impl Outbox {
     /// Starts or ends the timers of an alarm that has changed. An announcement restarts them.
-    pub(crate) fn update_repeats(&mut self, id: &AlarmId, alarm: &Alarm, is_announced: bool) {
-        for (route, spec) in &self.site.routes {
+    pub(crate) fn update_repeats(
+        &mut self,
+        context: &Context,
+        id: &AlarmId,
+        alarm: &Alarm,
+        is_announced: bool,
+    ) {
+        for (route, spec) in &context.site.routes {
             if spec.repeat.is_none() {
                 continue;
             }
@@ -95,27 +102,32 @@ impl Machine {
             };
 
             if alarm.ack != Ack::Unacked {
-                self.notifications.repeats.remove(&repeat);
-            } else if is_announced || !self.notifications.repeats.due.contains_key(&repeat) {
-                let due = next_repeat(spec, self.time, self.zone_offsets());
-                self.notifications.repeats.set(repeat, due);
+                self.repeats.remove(&repeat);
+            } else if is_announced || !self.repeats.due.contains_key(&repeat) {
+                let due = next_repeat(spec, context.time, self.offsets(&context.site));
+                self.repeats.set(repeat, due);
             }
         }
     }
 
     /// Applies a new site configuration to the alarms that are already unacknowledged. An edit never
     /// postpones a repeat.
-    pub(super) fn reconfigure_repeats(&mut self) {
-        let before = std::mem::take(&mut self.notifications.repeats);
-        if self.site.routes.values().all(|spec| spec.repeat.is_none()) {
+    pub(super) fn reconfigure_repeats(&mut self, context: &Context, alarms: &Alarms) {
+        let before = std::mem::take(&mut self.repeats);
+        if context
+            .site
+            .routes
+            .values()
+            .all(|spec| spec.repeat.is_none())
+        {
             return;
         }
 
-        for (id, alarm) in self.alarms.records().clone() {
-            self.update_repeats(&id, &alarm, false);
+        for (id, alarm) in alarms.records().clone() {
+            self.update_repeats(context, &id, &alarm, false);
         }
 
-        let timers = &mut self.notifications.repeats;
+        let timers = &mut self.repeats;
         for (repeat, due) in before.due {
             if timers.due.get(&repeat).is_some_and(|new| due < *new) {
                 timers.set(repeat, due);
@@ -123,6 +135,20 @@ impl Machine {
         }
     }
 
+    /// Returns whether the outbox takes a repeat. A failing route must not collect them.
+    fn has_room_for(&self, repeat: &Repeat) -> bool {
+        if self.pending().len() >= PENDING_MAX {
+            return false;
+        }
+
+        !self
+            .pending()
+            .values()
+            .any(|pending| pending.route == repeat.route && pending.alarm == repeat.alarm)
+    }
+}
+
+impl Machine {
     pub(crate) fn fire_repeat_timers(&mut self) {
         while let Some(repeat) = self.notifications.repeats.pop_due(self.time) {
             self.fire_repeat(&repeat);
@@ -130,8 +156,8 @@ impl Machine {
     }
 
     fn fire_repeat(&mut self, repeat: &Repeat) {
-        let site = Arc::clone(&self.site);
-        let Some(spec) = site.routes.get(&repeat.route) else {
+        let context = self.context();
+        let Some(spec) = context.site.routes.get(&repeat.route) else {
             return;
         };
         let Some(alarm) = self.alarms.records().get(&repeat.alarm).cloned() else {
@@ -147,27 +173,19 @@ impl Machine {
 
         // A recipient that was told of the end would take a repeat for a new start.
         let is_resolved = spec.resolved && !alarm.condition.is_active();
-        if is_resolved || !alarm.is_shown() || !self.has_room_for(repeat) {
+        if is_resolved || !alarm.is_shown() || !self.notifications.has_room_for(repeat) {
             return;
         }
 
-        let notification = self.repeat_notification(&repeat.alarm, &alarm);
+        let segments = self.alarm_segments(&repeat.alarm, &alarm);
+        let notification = repeat_notification(&context, &segments, &repeat.alarm, &alarm);
         if self
-            .routes_for(&notification, self.time)
+            .notifications
+            .routes_for(&context, &notification, self.time)
             .contains(&repeat.route)
         {
-            self.queue_notification(&repeat.route, &notification);
+            self.notifications
+                .queue(&context, &repeat.route, &notification);
         }
-    }
-
-    /// Returns whether the outbox takes a repeat. A failing route must not collect them.
-    fn has_room_for(&self, repeat: &Repeat) -> bool {
-        if self.notifications.pending().len() >= PENDING_MAX {
-            return false;
-        }
-
-        !self
-            .pending_notifications()
-            .any(|pending| pending.route == repeat.route && pending.alarm == repeat.alarm)
     }
 }

@@ -3,6 +3,7 @@
 //! committed.
 
 use super::Work;
+use crate::runs::running_tag;
 use crate::{CommandKind, Machine, TagCommand};
 use labkeeper_model::{CommandState, Name, TagPath, Value};
 
@@ -116,7 +117,7 @@ impl Machine {
     /// off writes its safe values.
     fn is_owner_silent(&self, segment: &str) -> bool {
         let owner = self.stored_ownership(segment).owner;
-        let Some(session) = owner.and_then(|owner| self.sessions.get(&owner)) else {
+        let Some(session) = owner.and_then(|owner| self.sessions.get(owner)) else {
             return true;
         };
         self.time.saturating_since(session.renewed) > session.terms.lease / 2
@@ -149,9 +150,7 @@ impl Machine {
     /// Returns whether a command follows a stop of its program, or the start of its current
     /// cleanup. An earlier ramp keeps waiting.
     pub(crate) fn is_cleanup(&self, program: &Name, record: &TagCommand) -> bool {
-        let running = self
-            .running_tag(program)
-            .and_then(|tag| self.setpoints.get(&tag));
+        let running = running_tag(&self.site, program).and_then(|tag| self.setpoints.get(&tag));
         let stop = running
             .filter(|setpoint| setpoint.value == Value::Bool(false))
             .and_then(|setpoint| self.commands.get(&setpoint.command_id));

@@ -26,6 +26,7 @@ pub use work::{ProgramCommands, Work};
 
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::reply::{Effect, Reply};
+use crate::runs::running_tag;
 use crate::text::{MESSAGE_LEN_MAX, duration};
 use crate::{CommandKind, FeatureLevel, Machine, RampState, TagCommand};
 use labkeeper_alarm::{Ack, Alarm};
@@ -180,7 +181,7 @@ impl Machine {
         let since = takeover.last_controlled();
         let follows_restart = self
             .sessions
-            .get(&takeover.to)
+            .get(takeover.to)
             .is_some_and(|session| session.opened >= takeover.began());
 
         for work in self.work_using(|tag| tag.segment() == takeover.segment) {
@@ -191,7 +192,7 @@ impl Machine {
     /// Suspends a new run if its start was accepted before the latest takeover. The run then counts
     /// from that request.
     pub(crate) fn suspend_late_start(&mut self, device: &Name, effects: &mut Vec<Effect>) {
-        let Some(tag) = self.running_tag(device) else {
+        let Some(tag) = running_tag(&self.site, device) else {
             return;
         };
         let Some(requested) = self.setpoints.get(&tag).and_then(|setpoint| setpoint.time) else {
@@ -207,7 +208,7 @@ impl Machine {
 
         let follows_restart = self
             .sessions
-            .get(&takeover.to)
+            .get(takeover.to)
             .is_some_and(|session| session.opened >= requested);
 
         let work = Work::Program(device.clone());
@@ -431,7 +432,7 @@ impl Machine {
         let session = self
             .stored_ownership(segment)
             .owner
-            .and_then(|owner| self.sessions.get(&owner));
+            .and_then(|owner| self.sessions.get(owner));
         session.is_some_and(|session| time <= session.renewed.saturating_add(session.terms.lease))
     }
 

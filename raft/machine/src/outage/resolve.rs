@@ -3,6 +3,7 @@
 use super::{OutageState, Work};
 use crate::audit::AuditEvent;
 use crate::reply::{Effect, Rejection, Reply};
+use crate::runs::running_tag;
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
 use crate::{Machine, RampOp, RequestOrigin, SetpointRequest};
 use labkeeper_model::{CommandId, CommandState, ErrorCode, Message, Name, TagPath, Value, msg};
@@ -136,8 +137,9 @@ impl Machine {
 
         let mut writer = Some(actor);
         if let Work::Program(device) = work {
-            if let Some(tag) = self.running_tag(device) {
-                self.check_control_lock(&tag, &Value::Bool(true), actor)?;
+            if let Some(tag) = running_tag(&self.site, device) {
+                self.control_locks
+                    .check_write(&self.context(), &tag, &Value::Bool(true), actor)?;
             }
             // A program writes under its own name, and may have control of its devices.
             writer = None;
@@ -257,7 +259,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<(), Rejection> {
         let unknown = || Rejection::new(ErrorCode::UnknownTag, msg!(running_tag_missing, device));
-        let tag = self.running_tag(device).ok_or_else(unknown)?;
+        let tag = running_tag(&self.site, device).ok_or_else(unknown)?;
         let (_, spec) = self.site.tag(&tag).ok_or_else(unknown)?;
         let value = self
             .admit_write((&tag, spec), &Value::Bool(false), &origin.actor)

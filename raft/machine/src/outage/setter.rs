@@ -2,6 +2,7 @@
 
 use super::Work;
 use crate::restores::RestoreState;
+use crate::runs::running_tag;
 use crate::{Machine, TagCommand};
 use labkeeper_model::Value;
 use std::time::Duration;
@@ -12,7 +13,7 @@ impl Machine {
         let sender = self.dependent_sender(record)?;
         let is_ending = match &sender {
             Work::Program(device) => {
-                let running = self.setpoints.get(&self.running_tag(device)?);
+                let running = self.setpoints.get(&running_tag(&self.site, device)?);
                 running.is_some_and(|setpoint| setpoint.value == Value::Bool(false))
             }
             Work::Restore(id) => self.find_restore(id)?.state != RestoreState::Running,

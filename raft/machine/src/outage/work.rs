@@ -4,6 +4,7 @@
 use crate::access::PROGRAM_PREFIX;
 use crate::restores::RestoreRow;
 use crate::run_records::RunOp;
+use crate::runs::running_tag;
 use crate::{ClientRequest, CommandKind, FeatureLevel, Machine, Operation, RampState, TagCommand};
 use labkeeper_model::{
     CommandId, CommandState, LogIndex, Name, TagPath, Timestamp, Value, text_arguments,
@@ -187,7 +188,7 @@ impl Machine {
     /// Returns the tags that a user must be allowed to operate in order to start this work.
     pub fn tags_to_start(&self, work: &Work) -> Vec<TagPath> {
         match work {
-            Work::Program(device) => self.running_tag(device).into_iter().collect(),
+            Work::Program(device) => running_tag(&self.site, device).into_iter().collect(),
             Work::Restore(id) => self
                 .find_restore(id)
                 .into_iter()
@@ -220,14 +221,6 @@ impl Machine {
             .into_iter()
             .chain(self.tags_to_check(work))
             .collect()
-    }
-
-    pub(crate) fn running_tag(&self, program: &Name) -> Option<TagPath> {
-        Some(TagPath::new(
-            &self.site.devices.get(program)?.segment,
-            program,
-            &Name::new("running").ok()?,
-        ))
     }
 
     /// Returns the suspended restore or program that has sent a command.
@@ -308,9 +301,8 @@ impl Machine {
         let Work::Program(device) = work else {
             return false;
         };
-        let Some(setpoint) = self
-            .running_tag(device)
-            .and_then(|tag| self.setpoints.get(&tag))
+        let Some(setpoint) =
+            running_tag(&self.site, device).and_then(|tag| self.setpoints.get(&tag))
         else {
             return false;
         };

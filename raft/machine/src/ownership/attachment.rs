@@ -52,7 +52,7 @@ impl Machine {
         });
 
         for (name, device) in restricted {
-            for (id, node) in &self.nodes {
+            for (id, node) in self.nodes.iter() {
                 if reaches(node, &device.segment)
                     && let Some(reason) = self.refusal(site, node, device, &reused)
                 {
@@ -106,7 +106,7 @@ impl Machine {
 
         // A bus outlives the removal of its node or its segment by a moment.
         let has_lost_host = device.is_attached() && self.hosts_of(&self.site, device).is_empty();
-        let Some(node) = self.nodes.get(&node).filter(|_| !has_lost_host) else {
+        let Some(node) = self.nodes.get(node).filter(|_| !has_lost_host) else {
             return Some(msg!(host_was_removed, device.address));
         };
 
@@ -159,7 +159,7 @@ impl Machine {
         let last_owner = ownership
             .owner
             .or(ownership.vacancy.map(|vacancy| vacancy.from))
-            .and_then(|owner| self.nodes.get(&owner));
+            .and_then(|owner| self.nodes.get(owner));
 
         home.or(self.port_hosts.get(segment))
             .or(last_owner.map(|node| &node.name))

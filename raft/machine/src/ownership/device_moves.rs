@@ -95,7 +95,7 @@ impl Machine {
         version: u64,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
-        self.live_session(node, session)?;
+        self.sessions.require_live(node, session)?;
         self.end_device_moves(session, version, effects);
         Ok(Reply::Done)
     }

@@ -135,8 +135,11 @@ impl Machine {
             return Box::new(std::iter::empty());
         }
 
-        let missed_by_owner = self.missed_by(segment, owner);
-        let lost = self.missed_by(segment, home).difference(missed_by_owner);
+        let missed_by_owner = self.paths.missed_by(segment, owner);
+        let lost = self
+            .paths
+            .missed_by(segment, home)
+            .difference(missed_by_owner);
         let paths = lost.cloned().map(Disturbance::NoPath);
 
         // The owner does nothing for a device that it may not open, so nothing there is disturbed.
@@ -222,7 +225,11 @@ impl Machine {
     }
 
     fn disturbed_run(&self, device: &Name, segment: &str) -> Option<Disturbance> {
-        if !is_program(&self.site, device) || !self.is_program_busy(device) {
+        if !is_program(&self.site, device)
+            || !self
+                .run_records
+                .is_program_busy(&self.site, &self.runs, &self.setpoints, device)
+        {
             return None;
         }
 

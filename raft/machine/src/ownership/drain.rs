@@ -9,7 +9,6 @@
 //! to reach the devices.
 
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
-use crate::cluster::nodes::unknown_node;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::TakeoverCause;
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
@@ -40,10 +39,7 @@ impl Machine {
 
         // Undoing the drain helps only if the segment can return to this node, and no other node
         // reaches the devices.
-        let is_alive = self
-            .sessions
-            .get(&node)
-            .is_some_and(|session| session.alive);
+        let is_alive = self.sessions.is_alive(node);
         let is_needed = self
             .reach_view(node, segment)
             .is_some_and(|view| view.have_all_failed && !view.has_reported_poor());
@@ -51,7 +47,7 @@ impl Machine {
             return;
         }
 
-        let was_draining = self.draining.remove(&node);
+        let was_draining = self.nodes.set_draining(node, false);
         if was_draining {
             let name = self.node_name(node);
             let detail = msg!(drain_undone, segment);
@@ -76,18 +72,9 @@ impl Machine {
     ) -> Result<Reply, Rejection> {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         check_len("the reason", reason, REASON_LEN_MAX)?;
-        let name = self
-            .nodes
-            .get(&node)
-            .ok_or_else(|| unknown_node(node))?
-            .name
-            .to_string();
+        let name = self.nodes.require(node)?.name.to_string();
 
-        let changed = if draining {
-            self.draining.insert(node)
-        } else {
-            self.draining.remove(&node)
-        };
+        let changed = self.nodes.set_draining(node, draining);
         if changed {
             let detail = if draining {
                 msg!(drain_started)

@@ -44,13 +44,8 @@ impl Machine {
     /// does. If the owner does not reach them either, they are probably switched off, and have
     /// their own alarms.
     pub fn segments_without_standby_path(&self) -> BTreeMap<Name, NoFailover> {
-        let has_poor_report = |segment: &&Name| {
-            self.reach_reports
-                .get(segment.as_str())
-                .into_iter()
-                .flatten()
-                .any(|(_, report)| report.is_poor())
-        };
+        let has_poor_report =
+            |segment: &&Name| self.reach.poor_nodes(segment.as_str()).next().is_some();
 
         let segments = self.site.segments.keys().filter(has_poor_report);
         segments
@@ -60,7 +55,8 @@ impl Machine {
 
     fn no_standby_path(&self, segment: &str) -> Option<NoFailover> {
         let is_poor = |node| {
-            self.reach_report(segment, node)
+            self.reach
+                .report(segment, node)
                 .is_some_and(|report| report.is_poor())
         };
         let owner = self

@@ -48,7 +48,7 @@ impl Machine {
     ) -> Option<Message> {
         let description = self.describe_hold(tag)?;
 
-        let is_person = self.caller_kind(actor) == CallerKind::Person;
+        let is_person = self.caller.kind(actor) == CallerKind::Person;
         let passes = self.feature_level >= FeatureLevel::Five
             && self.is_safe_value(tag, value)
             && (is_person || !self.has_restore_hold(tag));

@@ -174,7 +174,7 @@ impl Machine {
         // Only the end of a session takes a segment from a lost owner, so a node without a live
         // session must not get one.
         let session = to
-            .and_then(|to| self.sessions.get(&to))
+            .and_then(|to| self.sessions.get(to))
             .filter(|session| session.alive)
             .map_or(SessionId(0), |session| session.id);
         let owner = if session == SessionId(0) { None } else { to };
@@ -203,7 +203,7 @@ impl Machine {
             segment: segment.to_owned(),
         });
 
-        self.outdate_path_reports(segment);
+        self.paths.outdate(segment);
         self.end_quarantines(segment, effects);
 
         if let Some(to) = owner {
@@ -225,7 +225,7 @@ impl Machine {
         }
 
         if vacancy.is_some_and(|vacancy| vacancy.cause == TakeoverCause::PoorReach) {
-            self.start_cooldown(segment);
+            self.reach.start_cooldown(self.time, segment);
         }
     }
 
@@ -304,7 +304,10 @@ impl Machine {
         epoch: Epoch,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
-        let last_renewal = self.live_session(node, session)?.last_timely_renewal();
+        let last_renewal = self
+            .sessions
+            .require_live(node, session)?
+            .last_timely_renewal();
         let before = self.require_owner(node, segment, epoch)?;
 
         let configured = self
@@ -377,19 +380,6 @@ impl Machine {
         decide(&self.placement_input(segment, ownership, loads))
     }
 
-    /// Returns when a node's live session was opened. From feature level 4, a session counts as
-    /// just opened until its first renewal, because only a renewal shows that the node receives the
-    /// log.
-    fn alive_since(&self, node: NodeId) -> Option<Timestamp> {
-        let session = self.sessions.get(&node).filter(|session| session.alive)?;
-
-        if session.seq == 0 && self.feature_level >= FeatureLevel::Four {
-            Some(self.time)
-        } else {
-            Some(session.opened)
-        }
-    }
-
     /// Collects the input for `placement`.
     pub(crate) fn placement_input(
         &self,
@@ -416,7 +406,6 @@ impl Machine {
             .segments
             .get(segment)
             .and_then(|spec| spec.home.as_ref());
-        let reports = self.reach_reports.get(segment.as_str());
         // A planned move already counts for the successor, as it does in `NodeLoads`.
         let next = ownership.successor.or(ownership.owner);
 
@@ -427,13 +416,13 @@ impl Machine {
         let nodes = self.nodes.iter().map(|(id, node)| NodeView {
             id: *id,
             is_home: home == Some(&node.name),
-            alive_since: self.alive_since(*id),
-            draining: self.draining.contains(id),
+            alive_since: self.sessions.alive_since(&self.context(), *id),
+            draining: self.nodes.is_draining(*id),
             is_stalled: self.stall_cause(*id).is_some(),
             in_reach: reaches(node, segment),
             has_drivers: missing_driver(site, node, segment.as_str()).is_none(),
             unopened: self.unopened_share(site, segment, unopened.get(id)),
-            reach: reports.and_then(|reports| reports.get(id)).copied(),
+            reach: self.reach.report(segment.as_str(), *id),
             reaches_forced_output: ownership.owner.is_some_and(|owner| {
                 self.reaches_forced_output(segment.as_str(), owner, *id)
                     && unopened_by(*id).all(|device| by_owner.contains(device))
@@ -450,7 +439,7 @@ impl Machine {
             failback: site.failback,
             owner: ownership.owner,
             successor: ownership.successor,
-            cooldown_until: self.cooldown_until(segment.as_str()),
+            cooldown_until: self.reach.cooldown_until(segment.as_str()),
             nodes: nodes.collect(),
             is_return_deferred: false,
         }

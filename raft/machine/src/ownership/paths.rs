@@ -9,8 +9,10 @@
 //! owner's also names the outputs that such a return would change, and the inputs that a new
 //! owner would have at once.
 
+use crate::cluster::nodes::Nodes;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::{FeatureLevel, Machine};
+use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{Epoch, ErrorCode, Name, NodeId, SessionId, SystemAlarm, TagPath, msg};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,6 +66,63 @@ pub struct PathView {
     pub is_urgent: bool,
 }
 
+/// The devices to which each node has no path.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Paths {
+    reports: PathReports,
+}
+
+impl Paths {
+    pub(crate) fn restore(reports: PathReports) -> Self {
+        Self { reports }
+    }
+
+    pub(crate) fn reports(&self) -> &PathReports {
+        &self.reports
+    }
+
+    pub(super) fn outdate(&mut self, segment: &str) {
+        if let Some(reports) = self.reports.get_mut(segment) {
+            for report in reports.values_mut() {
+                report.is_current = false;
+            }
+        }
+    }
+
+    /// Forgets the segments, nodes, devices and tags that the site does not have.
+    pub(crate) fn drop_unconfigured(&mut self, site: &SiteSpec, nodes: &Nodes) {
+        self.reports.retain(|segment, reports| {
+            reports.retain(|node, _| nodes.contains(*node));
+            for report in reports.values_mut() {
+                report.missed.retain(|name| {
+                    let device = site.devices.get(name);
+                    device.is_some_and(|device| device.segment.as_str() == segment.as_str())
+                });
+
+                let exists = |tag: &TagPath| tag.segment() == segment && site.tag(tag).is_some();
+                report.differing_outputs.retain(exists);
+                report.retained_inputs.retain(exists);
+            }
+
+            !reports.is_empty() && site.segments.contains_key(segment.as_str())
+        });
+    }
+
+    pub(super) fn missed_by(&self, segment: &str, node: NodeId) -> &BTreeSet<Name> {
+        let report = self.report(segment, node);
+        report.map_or(&NONE_MISSED, |report| &report.missed)
+    }
+
+    fn current_report(&self, segment: &str, node: NodeId) -> Option<&PathReport> {
+        self.report(segment, node)
+            .filter(|report| report.is_current)
+    }
+
+    fn report(&self, segment: &str, node: NodeId) -> Option<&PathReport> {
+        self.reports.get(segment)?.get(&node)
+    }
+}
+
 impl Machine {
     pub(crate) fn report_paths(
         &mut self,
@@ -76,7 +135,7 @@ impl Machine {
                 msg!(paths_need_level_5),
             ));
         }
-        self.live_session(update.node, update.session)?;
+        self.sessions.require_live(update.node, update.session)?;
 
         let PathUpdate {
             node,
@@ -96,12 +155,12 @@ impl Machine {
         let is_owner = ownership.owner == Some(node);
         if is_owner {
             // A standby's report is current only if it follows the owner's.
-            self.outdate_path_reports(&segment);
+            self.paths.outdate(&segment);
         }
 
         // Unless a forced output is missed, a standby may have used the weaker routine check.
         let is_current = is_owner || self.forced_without_path(&segment).next().is_some();
-        let reports = self.path_reports.entry(segment.clone()).or_default();
+        let reports = self.paths.reports.entry(segment.clone()).or_default();
         let report = PathReport {
             missed,
             is_current,
@@ -109,41 +168,11 @@ impl Machine {
             retained_inputs,
         };
         reports.insert(node, report);
-        self.drop_unconfigured_paths();
+        self.paths.drop_unconfigured(&self.site, &self.nodes);
 
         effects.push(Effect::ReachChanged { segment });
         self.review_placement(effects);
         Ok(Reply::Done)
-    }
-
-    pub(super) fn outdate_path_reports(&mut self, segment: &str) {
-        if let Some(reports) = self.path_reports.get_mut(segment) {
-            for report in reports.values_mut() {
-                report.is_current = false;
-            }
-        }
-    }
-
-    /// Forgets the segments, nodes, devices and tags that the site does not have.
-    pub(crate) fn drop_unconfigured_paths(&mut self) {
-        let site = &self.site;
-        let nodes = &self.nodes;
-
-        self.path_reports.retain(|segment, reports| {
-            reports.retain(|node, _| nodes.contains_key(node));
-            for report in reports.values_mut() {
-                report.missed.retain(|name| {
-                    let device = site.devices.get(name);
-                    device.is_some_and(|device| device.segment.as_str() == segment.as_str())
-                });
-
-                let exists = |tag: &TagPath| tag.segment() == segment && site.tag(tag).is_some();
-                report.differing_outputs.retain(exists);
-                report.retained_inputs.retain(exists);
-            }
-
-            !reports.is_empty() && site.segments.contains_key(segment.as_str())
-        });
     }
 
     /// Returns `None` if no node should report. During a handover, the owner's closed connections
@@ -156,9 +185,9 @@ impl Machine {
         }
 
         Some(PathView {
-            missed: self.missed_by(segment, node).clone(),
-            is_current: self.current_path_report(segment, node).is_some(),
-            missed_by_owner: self.missed_by(segment, owner).clone(),
+            missed: self.paths.missed_by(segment, node).clone(),
+            is_current: self.paths.current_report(segment, node).is_some(),
+            missed_by_owner: self.paths.missed_by(segment, owner).clone(),
             is_urgent: self.forced_without_path(segment).next().is_some(),
         })
     }
@@ -167,7 +196,7 @@ impl Machine {
     /// segment's owner has reported them.
     pub fn differing_outputs(&self, segment: &str) -> &BTreeSet<TagPath> {
         let owner = self.stored_ownership(segment).owner;
-        let report = owner.and_then(|owner| self.current_path_report(segment, owner));
+        let report = owner.and_then(|owner| self.paths.current_report(segment, owner));
 
         report.map_or(&NO_TAGS, |report| &report.differing_outputs)
     }
@@ -176,7 +205,7 @@ impl Machine {
     /// with a time.
     pub fn retained_inputs(&self, segment: &str) -> &BTreeSet<TagPath> {
         let owner = self.stored_ownership(segment).owner;
-        let report = owner.and_then(|owner| self.current_path_report(segment, owner));
+        let report = owner.and_then(|owner| self.paths.current_report(segment, owner));
 
         report.map_or(&NO_TAGS, |report| &report.retained_inputs)
     }
@@ -184,25 +213,22 @@ impl Machine {
     /// Returns whether a node reaches a forced output that the owner misses, and every device that
     /// the owner reaches.
     pub(super) fn reaches_forced_output(&self, segment: &str, owner: NodeId, node: NodeId) -> bool {
-        let Some(report) = self.current_path_report(segment, node) else {
+        let Some(report) = self.paths.current_report(segment, node) else {
             return false;
         };
 
-        report.missed.is_subset(self.missed_by(segment, owner))
+        report
+            .missed
+            .is_subset(self.paths.missed_by(segment, owner))
             && self
                 .forced_without_path(segment)
                 .any(|device| !report.missed.contains(device))
     }
 
-    pub(super) fn missed_by(&self, segment: &str, node: NodeId) -> &BTreeSet<Name> {
-        let report = self.path_report(segment, node);
-        report.map_or(&NONE_MISSED, |report| &report.missed)
-    }
-
     /// Returns the devices that the owner must make safe, and to which it has no path.
     fn forced_without_path(&self, segment: &str) -> impl Iterator<Item = &Name> {
         let owner = self.stored_ownership(segment).owner;
-        let report = owner.and_then(|owner| self.current_path_report(segment, owner));
+        let report = owner.and_then(|owner| self.paths.current_report(segment, owner));
 
         let missed = report.into_iter().flat_map(|report| &report.missed);
         missed.filter(move |device| self.has_forced_output(device))
@@ -216,14 +242,5 @@ impl Machine {
             || self
                 .owner_alarm_text(SystemAlarm::NotSafe, device)
                 .is_some()
-    }
-
-    fn current_path_report(&self, segment: &str, node: NodeId) -> Option<&PathReport> {
-        self.path_report(segment, node)
-            .filter(|report| report.is_current)
-    }
-
-    fn path_report(&self, segment: &str, node: NodeId) -> Option<&PathReport> {
-        self.path_reports.get(segment)?.get(&node)
     }
 }

@@ -17,10 +17,13 @@
 //! The probing itself is done elsewhere.
 
 use super::takeover::TAKEOVERS_MAX;
+use crate::cluster::time_correction::TimeStep;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{Cooldown, ReachReport, TakeoverCause, TakeoverRecord};
 use crate::{FeatureLevel, Machine};
+use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{Epoch, ErrorCode, NodeId, SessionId, Timestamp, msg};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Cooldown after the first move. It is about four times as long as a move takes, so a segment is
@@ -46,17 +49,135 @@ pub(crate) struct ReachUpdate<'a> {
     pub(crate) total: u32,
 }
 
+/// How well the nodes reach the devices of each segment.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Reach {
+    /// The latest reports of how many devices a node can reach, by segment and node.
+    reports: BTreeMap<String, BTreeMap<NodeId, ReachReport>>,
+    /// Segments that moved because their owner could not reach the devices.
+    cooldowns: BTreeMap<String, Cooldown>,
+}
+
+impl Reach {
+    pub(crate) fn restore(
+        reports: BTreeMap<String, BTreeMap<NodeId, ReachReport>>,
+        cooldowns: BTreeMap<String, Cooldown>,
+    ) -> Self {
+        Self { reports, cooldowns }
+    }
+
+    pub(crate) fn reports(&self) -> &BTreeMap<String, BTreeMap<NodeId, ReachReport>> {
+        &self.reports
+    }
+
+    pub(crate) fn cooldowns(&self) -> &BTreeMap<String, Cooldown> {
+        &self.cooldowns
+    }
+
+    /// Returns the nodes whose last report about a segment was of poor reach.
+    pub(super) fn poor_nodes(&self, segment: &str) -> impl Iterator<Item = NodeId> {
+        let reports = self.reports.get(segment).into_iter().flatten();
+        reports
+            .filter(|(_, report)| report.is_poor())
+            .map(|(node, _)| *node)
+    }
+
+    pub(crate) fn forget_node(&mut self, node: NodeId) {
+        for reports in self.reports.values_mut() {
+            reports.remove(&node);
+        }
+    }
+
+    /// Forgets the segments that the site does not have.
+    pub(crate) fn drop_unconfigured(&mut self, site: &SiteSpec) {
+        self.reports
+            .retain(|segment, _| site.segments.contains_key(segment.as_str()));
+        self.cooldowns
+            .retain(|segment, _| site.segments.contains_key(segment.as_str()));
+    }
+
+    pub(crate) fn correct_times(&mut self, step: TimeStep) {
+        for report in self.reports.values_mut().flat_map(BTreeMap::values_mut) {
+            step.adjust_timers([&mut report.at, &mut report.since]);
+        }
+        for cooldown in self.cooldowns.values_mut() {
+            step.adjust_timer(&mut cooldown.moved);
+        }
+    }
+
+    /// Returns a node's last report about a segment.
+    pub(crate) fn report(&self, segment: &str, node: NodeId) -> Option<ReachReport> {
+        self.reports.get(segment)?.get(&node).copied()
+    }
+
+    /// Returns whether a node's last report is of good reach, and is newer than `time`. The
+    /// commands of one batch share their time, so a report with the time of a grant may precede it.
+    pub(crate) fn is_good_since(&self, segment: &str, node: NodeId, time: Timestamp) -> bool {
+        self.report(segment, node)
+            .is_some_and(|report| !report.is_poor() && report.at > time)
+    }
+
+    /// Stores how many devices of a segment a node reaches.
+    pub(crate) fn store(
+        &mut self,
+        segment: &str,
+        node: NodeId,
+        mut report: ReachReport,
+        effects: &mut Vec<Effect>,
+    ) {
+        let reports = self.reports.entry(segment.to_owned()).or_default();
+        if let Some(before) = reports.get(&node)
+            && before.is_poor() == report.is_poor()
+        {
+            report.since = before.since;
+        }
+
+        reports.insert(node, report);
+        effects.push(Effect::ReachChanged {
+            segment: segment.to_owned(),
+        });
+    }
+
+    /// Starts the cooldown of a segment that has moved because of poor reach.
+    pub(crate) fn start_cooldown(&mut self, now: Timestamp, segment: &str) {
+        let before = self
+            .cooldowns
+            .get(segment)
+            .filter(|before| before.moved.saturating_add(COOLDOWN_RESET_AFTER) > now);
+        let duration = before.map_or(COOLDOWN_MIN, |before| {
+            before.duration.saturating_mul(2).min(COOLDOWN_MAX)
+        });
+
+        self.cooldowns.insert(
+            segment.to_owned(),
+            Cooldown {
+                moved: now,
+                duration,
+            },
+        );
+    }
+
+    /// Returns the time before which a segment does not move because of poor reach.
+    pub(crate) fn cooldown_until(&self, segment: &str) -> Timestamp {
+        self.cooldowns
+            .get(segment)
+            .map_or(Timestamp(i64::MIN), |cooldown| {
+                cooldown.moved.saturating_add(cooldown.duration)
+            })
+    }
+}
+
 impl Machine {
     pub(crate) fn report_reach(
         &mut self,
         update: &ReachUpdate<'_>,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
-        self.live_session(update.node, update.session)?;
+        self.sessions.require_live(update.node, update.session)?;
         if let Some(epoch) = update.epoch {
             self.require_owner(update.node, update.segment, epoch)?;
         }
-        if !self.has_segment(update.segment) || !self.nodes.contains_key(&update.node) {
+        if !self.has_segment(update.segment) || !self.nodes.contains(update.node) {
             let segment = crate::text::truncate(update.segment.to_owned(), 100);
             return Err(Rejection::new(
                 ErrorCode::BadRequest,
@@ -77,95 +198,30 @@ impl Machine {
         // and gets the time of the grant so that it does not confirm the owner.
         let is_path_check = update.epoch.is_none() && ownership.owner == Some(update.node);
         if is_path_check && !report.is_poor() && self.feature_level() >= FeatureLevel::Four {
-            let before = self.reach_report(update.segment, update.node);
+            let before = self.reach.report(update.segment, update.node);
             if before.is_none_or(|before| !before.is_poor()) {
                 return Ok(Reply::Done);
             }
             report.at = ownership.since;
         }
 
-        self.store_reach_report(update.segment, update.node, report, effects);
+        self.reach
+            .store(update.segment, update.node, report, effects);
         self.store_takeover_result(update.segment);
         self.undo_failed_drain(update.segment, effects);
         self.review_placement(effects);
         Ok(Reply::Done)
     }
 
-    /// Returns a node's last report about a segment.
-    pub(crate) fn reach_report(&self, segment: &str, node: NodeId) -> Option<ReachReport> {
-        self.reach_reports.get(segment)?.get(&node).copied()
-    }
-
-    /// Returns whether a node's last report is of good reach, and is newer than `time`. The
-    /// commands of one batch share their time, so a report with the time of a grant may precede it.
-    pub(crate) fn has_good_reach_since(
-        &self,
-        segment: &str,
-        node: NodeId,
-        time: Timestamp,
-    ) -> bool {
-        self.reach_report(segment, node)
-            .is_some_and(|report| !report.is_poor() && report.at > time)
-    }
-
-    /// Stores how many devices of a segment a node reaches.
-    pub(crate) fn store_reach_report(
-        &mut self,
-        segment: &str,
-        node: NodeId,
-        mut report: ReachReport,
-        effects: &mut Vec<Effect>,
-    ) {
-        let reports = self.reach_reports.entry(segment.to_owned()).or_default();
-        if let Some(before) = reports.get(&node)
-            && before.is_poor() == report.is_poor()
-        {
-            report.since = before.since;
-        }
-
-        reports.insert(node, report);
-        effects.push(Effect::ReachChanged {
-            segment: segment.to_owned(),
-        });
-    }
-
-    /// Starts the cooldown of a segment that has moved because of poor reach.
-    pub(crate) fn start_cooldown(&mut self, segment: &str) {
-        let before = self
-            .cooldowns
-            .get(segment)
-            .filter(|before| before.moved.saturating_add(COOLDOWN_RESET_AFTER) > self.time);
-        let duration = before.map_or(COOLDOWN_MIN, |before| {
-            before.duration.saturating_mul(2).min(COOLDOWN_MAX)
-        });
-
-        self.cooldowns.insert(
-            segment.to_owned(),
-            Cooldown {
-                moved: self.time,
-                duration,
-            },
-        );
-    }
-
-    /// Returns the time before which a segment does not move because of poor reach.
-    pub(crate) fn cooldown_until(&self, segment: &str) -> Timestamp {
-        self.cooldowns
-            .get(segment)
-            .map_or(Timestamp(i64::MIN), |cooldown| {
-                cooldown.moved.saturating_add(cooldown.duration)
-            })
-    }
-
     /// Returns whether a cooldown is running, and does not apply to a node. Each node can skip it
     /// once in [`COOLDOWN_RESET_AFTER`].
     pub(crate) fn skips_cooldown(&self, segment: &str, node: NodeId) -> bool {
-        let is_running =
-            self.feature_level() >= FeatureLevel::Four && self.cooldown_until(segment) > self.time;
+        let is_running = self.feature_level() >= FeatureLevel::Four
+            && self.reach.cooldown_until(segment) > self.time;
         if !is_running {
             return false;
         }
-        let Some(cooldown) = self.cooldowns.get(segment) else {
+        let Some(cooldown) = self.reach.cooldowns.get(segment) else {
             return false;
         };
 
@@ -193,15 +249,11 @@ impl Machine {
     /// owner reaches less than half of the devices, if the node could take over, and the node's
     /// home segments for which its own last report was poor. A probe is repeated at most every 5 s.
     pub fn segments_to_probe(&self, node: NodeId) -> Vec<String> {
-        let Some(info) = self.nodes.get(&node) else {
+        let Some(info) = self.nodes.get(node) else {
             return vec![];
         };
 
-        let is_candidate = self
-            .sessions
-            .get(&node)
-            .is_some_and(|session| session.alive)
-            && !self.draining.contains(&node);
+        let is_candidate = self.sessions.is_alive(node) && !self.nodes.is_draining(node);
 
         let segments = self.site.segments.iter().filter(|(segment, spec)| {
             let is_home = spec.home.as_ref() == Some(&info.name);
@@ -217,7 +269,7 @@ impl Machine {
             return false;
         };
 
-        let report = |node| self.reach_report(segment, node);
+        let report = |node| self.reach.report(segment, node);
         let is_old = |report: ReachReport| report.at.saturating_add(PROBE_INTERVAL) <= self.time;
         let poor_owner_report = report(owner).filter(|report| report.is_poor());
 

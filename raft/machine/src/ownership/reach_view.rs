@@ -44,7 +44,7 @@ impl Machine {
     /// Returns whether a node is configured to reach a segment.
     pub fn is_in_reach(&self, node: NodeId, segment: &labkeeper_model::Name) -> bool {
         self.nodes
-            .get(&node)
+            .get(node)
             .is_some_and(|node| reaches(node, segment))
     }
 
@@ -64,7 +64,7 @@ impl Machine {
         }
 
         let ownership = self.stored_ownership(segment);
-        let reports = self.reach_reports.get(segment).into_iter().flatten();
+
         let takeover = self
             .takeovers_of(segment)
             .next()
@@ -73,14 +73,11 @@ impl Machine {
             owner: ownership.owner,
             epoch: ownership.epoch,
             is_owner: ownership.owner == Some(node),
-            report: self.reach_report(segment, node),
-            poor_nodes: reports
-                .filter(|(_, report)| report.is_poor())
-                .map(|(id, _)| *id)
-                .collect(),
+            report: self.reach.report(segment, node),
+            poor_nodes: self.reach.poor_nodes(segment).collect(),
             is_owner_confirmed: ownership
                 .owner
-                .is_some_and(|owner| self.has_good_reach_since(segment, owner, ownership.since)),
+                .is_some_and(|owner| self.reach.is_good_since(segment, owner, ownership.since)),
             is_takeover_partial: takeover
                 .is_some_and(|report| report.devices_reached < report.devices),
             ..ReachView::default()

@@ -30,14 +30,153 @@
 //! [`LogCommand::ExpireSession`]: crate::LogCommand::ExpireSession
 
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
-use crate::cluster::nodes::unknown_node;
+use crate::cluster::time_correction::TimeStep;
+use crate::context::Context;
 use crate::invariant::Invariant;
 use crate::ownership::{OwnerExit, reaches};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{Session, TakeoverCause};
 use crate::{FeatureLevel, Machine};
-use labkeeper_model::{ErrorCode, LeaseTerms, Message, NodeId, SessionId, msg};
+use labkeeper_model::{ErrorCode, LeaseTerms, Message, NodeId, SessionId, Timestamp, msg};
+use std::collections::BTreeMap;
 use std::time::Duration;
+
+/// The sessions of the nodes.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Sessions {
+    /// The newest session of each node. The session of a removed node is kept only while it is
+    /// alive.
+    by_node: BTreeMap<NodeId, Session>,
+    /// Id of the newest session in the site; 0 before the first.
+    last_id: SessionId,
+}
+
+impl Sessions {
+    pub(crate) fn restore(by_node: BTreeMap<NodeId, Session>, last_id: SessionId) -> Self {
+        Self { by_node, last_id }
+    }
+
+    pub(crate) fn by_node(&self) -> &BTreeMap<NodeId, Session> {
+        &self.by_node
+    }
+
+    pub(crate) fn last_id(&self) -> SessionId {
+        self.last_id
+    }
+
+    /// Returns a node's newest session, whether it is alive or has ended.
+    pub(crate) fn get(&self, node: NodeId) -> Option<&Session> {
+        self.by_node.get(&node)
+    }
+
+    pub(crate) fn is_alive(&self, node: NodeId) -> bool {
+        self.get(node).is_some_and(|session| session.alive)
+    }
+
+    /// Returns the live sessions, ordered by node.
+    pub(crate) fn alive(&self) -> impl Iterator<Item = (NodeId, &Session)> {
+        self.by_node
+            .iter()
+            .filter(|(_, session)| session.alive)
+            .map(|(node, session)| (*node, session))
+    }
+
+    /// Replaces a node's session by a new one, and returns its id.
+    fn open(&mut self, node: NodeId, terms: LeaseTerms, now: Timestamp) -> SessionId {
+        // The id saturates after 2^64 sessions, which takes half a million years at one per
+        // microsecond. `last_id` is already the largest id, unless a dump was damaged.
+        let newest = self
+            .by_node
+            .values()
+            .map(|current| current.id)
+            .fold(self.last_id, SessionId::max);
+        let id = newest.next();
+        let session = Session {
+            id,
+            seq: 0,
+            alive: true,
+            opened: now,
+            renewed: now,
+            lapse: Duration::ZERO,
+            ended: None,
+            terms,
+        };
+
+        self.last_id = id;
+        self.by_node.insert(node, session);
+        id
+    }
+
+    fn renew(&mut self, context: &Context, node: NodeId, seq: u64) {
+        let Some(session) = self.by_node.get_mut(&node) else {
+            return;
+        };
+
+        if context.feature_level >= FeatureLevel::Four {
+            session.lapse = session.lapse_after_renewal(context.time);
+        }
+        session.seq = seq;
+        session.renewed = context.time;
+    }
+
+    /// Marks a node's session as ended, and returns it.
+    fn close(&mut self, node: NodeId, now: Timestamp) -> Option<Session> {
+        let session = self.by_node.get_mut(&node)?;
+        session.alive = false;
+        session.ended = Some(now);
+        Some(*session)
+    }
+
+    /// Removes a node's session, unless it is alive.
+    pub(crate) fn forget_ended(&mut self, node: NodeId) {
+        if !self.is_alive(node) {
+            self.by_node.remove(&node);
+        }
+    }
+
+    /// Sets the time of the last renewal of every live session.
+    pub(crate) fn mark_renewed(&mut self, time: Timestamp) {
+        for session in self.by_node.values_mut().filter(|session| session.alive) {
+            session.renewed = time;
+        }
+    }
+
+    pub(crate) fn correct_times(&mut self, step: TimeStep) {
+        for session in self.by_node.values_mut() {
+            step.adjust_timers([&mut session.opened, &mut session.renewed]);
+            step.adjust_timers(&mut session.ended);
+        }
+    }
+
+    /// Returns the session with this id, if it belongs to the node and is alive.
+    ///
+    /// # Errors
+    /// Returns [`ErrorCode::Fenced`] otherwise.
+    pub(crate) fn require_live(
+        &self,
+        node: NodeId,
+        session: SessionId,
+    ) -> Result<Session, Rejection> {
+        match self.get(node).filter(|current| current.alive) {
+            Some(current) if current.id == session => Ok(*current),
+            Some(other) => Err(fenced(node, session, msg!(session_replaced, other.id))),
+            None => Err(fenced(node, session, msg!(no_live_session))),
+        }
+    }
+
+    /// Returns when a node's live session was opened. From feature level 4, a session counts as
+    /// just opened until its first renewal, because only a renewal shows that the node receives the
+    /// log.
+    pub(super) fn alive_since(&self, context: &Context, node: NodeId) -> Option<Timestamp> {
+        let session = self.get(node).filter(|session| session.alive)?;
+
+        if session.seq == 0 && context.feature_level >= FeatureLevel::Four {
+            Some(context.time)
+        } else {
+            Some(session.opened)
+        }
+    }
+}
 
 impl Machine {
     pub(crate) fn open_session(
@@ -47,13 +186,8 @@ impl Machine {
         terms: LeaseTerms,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
-        let name = self
-            .nodes
-            .get(&node)
-            .ok_or_else(|| unknown_node(node))?
-            .name
-            .to_string();
-        if let Some(newer) = self.sessions.get(&node)
+        let name = self.nodes.require(node)?.name.to_string();
+        if let Some(newer) = self.sessions.get(node)
             && newer.id > after
         {
             let message = msg!(newer_session_exists, name, newer.id, after);
@@ -70,27 +204,8 @@ impl Machine {
             self.end_sessionless_mode(effects);
         }
 
-        // The id saturates after 2^64 sessions, which takes half a million years at one per
-        // microsecond. `last_session` is already the largest id, unless a dump was damaged.
-        let newest = self
-            .sessions
-            .values()
-            .map(|current| current.id)
-            .fold(self.last_session, SessionId::max);
-        let id = newest.next();
-        let session = Session {
-            id,
-            seq: 0,
-            alive: true,
-            opened: self.time,
-            renewed: self.time,
-            lapse: Duration::ZERO,
-            ended: None,
-            terms,
-        };
-
-        self.last_session = id;
-        let earlier = self.sessions.insert(node, session);
+        let earlier = self.sessions.get(node).copied();
+        let id = self.sessions.open(node, terms, self.time);
         self.violation_log.check(
             earlier.is_none_or(|earlier| earlier.id < id || id == SessionId::MAX),
             Invariant::SessionsGrow,
@@ -130,7 +245,7 @@ impl Machine {
                 .get_key_value(segment.as_str())
                 .map(|(name, _)| name);
             let reached = configured
-                .zip(self.nodes.get(&node))
+                .zip(self.nodes.get(node))
                 .is_some_and(|(name, node)| reaches(node, name));
 
             if reached {
@@ -169,9 +284,9 @@ impl Machine {
         seq: u64,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
-        let Session { seq: newest, .. } = self.live_session(node, session)?;
+        let Session { seq: newest, .. } = self.sessions.require_live(node, session)?;
         // A removed node may still run. Refusing its renewals makes it give up its devices.
-        if !self.nodes.contains_key(&node) {
+        if !self.nodes.contains(node) {
             return Err(fenced(node, session, msg!(node_was_removed)));
         }
         if seq <= newest {
@@ -183,13 +298,7 @@ impl Machine {
             ));
         }
 
-        if let Some(current) = self.sessions.get_mut(&node) {
-            if self.feature_level >= FeatureLevel::Four {
-                current.lapse = current.lapse_after_renewal(self.time);
-            }
-            current.seq = seq;
-            current.renewed = self.time;
-        }
+        self.sessions.renew(&self.context(), node, seq);
         effects.push(Effect::SessionRenewed { node });
         Ok(Reply::Done)
     }
@@ -202,7 +311,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Reply {
         // A renewal that was ordered before this entry keeps the session alive.
-        let current = self.live_session(node, session);
+        let current = self.sessions.require_live(node, session);
         let is_expired = current.is_ok_and(|current| current.seq == seq);
         if !is_expired {
             return Reply::Expired { ended: false };
@@ -222,7 +331,7 @@ impl Machine {
         session: SessionId,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
-        self.live_session(node, session)?;
+        self.sessions.require_live(node, session)?;
 
         let name = self.node_name(node);
         self.audit_session(&name, msg!(session_ended, session));
@@ -237,18 +346,14 @@ impl Machine {
         cause: TakeoverCause,
         effects: &mut Vec<Effect>,
     ) {
-        let Some(session) = self.sessions.get_mut(&node) else {
+        // The session is marked first, so that placement does not choose this node again.
+        let Some(session) = self.sessions.close(node, self.time) else {
             return;
         };
-
-        // The session is marked first, so that placement does not choose this node again.
-        session.alive = false;
-        session.ended = Some(self.time);
         let last_renewal = session.last_timely_renewal();
-        let ended = session.id;
         effects.push(Effect::SessionChanged { node });
 
-        self.end_device_moves(ended, u64::MAX, effects);
+        self.end_device_moves(session.id, u64::MAX, effects);
         self.reassign_segments(
             self.owned_by(node),
             OwnerExit {
@@ -259,26 +364,10 @@ impl Machine {
         );
 
         // A node that was removed from the site keeps its session only until it ends.
-        if !self.nodes.contains_key(&node) {
-            self.sessions.remove(&node);
+        if !self.nodes.contains(node) {
+            self.sessions.forget_ended(node);
         }
         self.review_placement(effects);
-    }
-
-    /// Returns the session with this id, if it belongs to the node and is alive.
-    ///
-    /// # Errors
-    /// Returns [`ErrorCode::Fenced`] otherwise.
-    pub(crate) fn live_session(
-        &self,
-        node: NodeId,
-        session: SessionId,
-    ) -> Result<Session, Rejection> {
-        match self.sessions.get(&node).filter(|current| current.alive) {
-            Some(current) if current.id == session => Ok(*current),
-            Some(other) => Err(fenced(node, session, msg!(session_replaced, other.id))),
-            None => Err(fenced(node, session, msg!(no_live_session))),
-        }
     }
 
     fn audit_session(&mut self, node: &str, detail: Message) {

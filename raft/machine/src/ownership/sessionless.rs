@@ -27,7 +27,7 @@ use std::collections::BTreeMap;
 impl Machine {
     /// Returns whether no session was ever opened.
     pub(crate) fn is_sessionless(&self) -> bool {
-        self.last_session == SessionId(0)
+        self.sessions.last_id() == SessionId(0)
     }
 
     /// Assigns every segment by the sessionless rules.
@@ -70,7 +70,7 @@ impl Machine {
         let mut unplaced = Vec::new();
         for (segment, spec) in &self.site.segments {
             let current_owner = self.stored_ownership(segment.as_str()).owner;
-            let current_node = current_owner.and_then(|id| self.nodes.get(&id));
+            let current_node = current_owner.and_then(|id| self.nodes.get(id));
 
             if let Some(home) = &spec.home {
                 let owner = self
@@ -85,7 +85,7 @@ impl Machine {
             }
         }
 
-        let mut load: BTreeMap<NodeId, usize> = self.nodes.keys().map(|id| (*id, 0)).collect();
+        let mut load: BTreeMap<NodeId, usize> = self.nodes.ids().map(|id| (*id, 0)).collect();
         for owner in assignment.values().flatten() {
             *load.entry(*owner).or_default() += 1;
         }

@@ -52,9 +52,7 @@ impl Machine {
     pub(super) fn next_evicted_takeover(&self) -> usize {
         let is_awaited = |record: &TakeoverRecord| {
             self.feature_level() >= FeatureLevel::Four
-                && record
-                    .from
-                    .is_some_and(|node| self.draining.contains(&node))
+                && record.from.is_some_and(|node| self.nodes.is_draining(node))
                 && self
                     .takeovers_without_control(&record.segment)
                     .any(|unfinished| unfinished.epoch == record.epoch)
@@ -113,8 +111,10 @@ impl Machine {
             return true;
         }
 
-        self.in_force_since(takeover)
-            .is_some_and(|since| self.has_good_reach_since(&takeover.segment, takeover.to, since))
+        self.in_force_since(takeover).is_some_and(|since| {
+            self.reach
+                .is_good_since(&takeover.segment, takeover.to, since)
+        })
     }
 
     /// A program starts on any node, so it does not count.
@@ -205,10 +205,10 @@ impl Machine {
             return;
         };
         let is_poor = self
-            .reach_report(&takeover.segment, takeover.to)
+            .reach
+            .report(&takeover.segment, takeover.to)
             .is_some_and(|reach| reach.is_poor());
-        let is_configured =
-            self.has_segment(&takeover.segment) && self.nodes.contains_key(&takeover.to);
+        let is_configured = self.has_segment(&takeover.segment) && self.nodes.contains(takeover.to);
         if !is_poor || !is_configured {
             return;
         }
@@ -219,7 +219,8 @@ impl Machine {
             at: self.time,
             since: self.time,
         };
-        self.store_reach_report(&takeover.segment, takeover.to, reach, effects);
+        self.reach
+            .store(&takeover.segment, takeover.to, reach, effects);
         self.review_placement(effects);
     }
 

@@ -4,7 +4,7 @@
 //! twice.
 
 use super::{Restore, RestoreState, RowResult};
-use crate::access::{AuthenticatedCaller, Authentication, Identity};
+use crate::access::AuthenticatedCaller;
 use crate::audit::{AuditIdentity, SYSTEM_ACTOR};
 use crate::outage::Work;
 use crate::reply::{Effect, Rejection};
@@ -241,13 +241,10 @@ impl Machine {
         );
 
         // The audit log must name the user who started the restore, whoever has caused this entry.
-        let outer_identity = std::mem::replace(&mut self.audit_identity, identity);
-        let reply = self.submit_setpoint(
-            request,
-            RequestOrigin::new(restore.actor.clone(), reason),
-            effects,
-        );
-        self.audit_identity = outer_identity;
+        let origin = RequestOrigin::new(restore.actor.clone(), reason);
+        let reply = self.with_identity(identity, |machine| {
+            machine.submit_setpoint(request, origin, effects)
+        });
 
         reply?;
         Ok(self.command_result(&id))
@@ -269,30 +266,14 @@ impl Machine {
             return Ok(None);
         };
 
-        let identity = self.identify_starter(&caller.authentication)?;
+        let identity = self.access.identify_starter(
+            &self.site,
+            self.time,
+            &self.run_records,
+            &caller.authentication,
+        )?;
         self.authorize_operation(&identity, &Operation::Setpoint(request.clone()), self.time)?;
         Ok(Some(AuditIdentity::of(&identity, &caller.from)))
-    }
-
-    /// Identifies the user who started a restore or queued a run. A login session still counts after
-    /// its expiry or its logout, because the work can take all night. A revoked session or token, an
-    /// expired token and a disabled user do not count.
-    fn identify_starter(&self, authentication: &Authentication) -> Result<Identity<'_>, Rejection> {
-        if let Authentication::Credential(id) = authentication
-            && let Some(session) = self
-                .access
-                .credentials
-                .get(id)
-                .filter(|stored| stored.authorizes_accepted_work())
-            && let Ok(identity) = self.credential_identity(session)
-            && identity
-                .user
-                .is_some_and(|user| !user.disabled && user.created <= session.created)
-        {
-            return Ok(identity);
-        }
-
-        self.identify(authentication, self.time)
     }
 
     /// Ends a running restore as failed, and raises `system/restore-failed/PRESET`. The alarm

@@ -77,7 +77,9 @@ impl Machine {
             self.admit_write((tag, spec), &row.value, actor).err(),
             self.hold_refusal(tag, &value, actor)
                 .map(|message| (ErrorCode::Held, message)),
-            self.check_control_lock(tag, &value, actor).err(),
+            self.control_locks
+                .check_write(&self.context(), tag, &value, actor)
+                .err(),
             self.check_interlocks(tag, &value).err(),
             needs_selection.then(|| {
                 (

@@ -15,8 +15,8 @@ mod abandon;
 mod advance;
 mod check;
 
-use crate::access::{AuthenticatedCaller, Authentication};
-use crate::audit::{AuditEvent, AuditIdentity};
+use crate::access::AuthenticatedCaller;
+use crate::audit::AuditEvent;
 use crate::cluster::time_correction::TimeStep;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{self, ACTOR_LEN_MAX, DETAIL_LEN_MAX, REASON_LEN_MAX};
@@ -236,7 +236,7 @@ impl Machine {
             request: Arc::new(request),
             actor,
             reason,
-            caller: self.audit_identity.as_ref().map(caller_of),
+            caller: self.caller.authenticated(),
             started: self.time,
             ended: None,
             state: RestoreState::Running,
@@ -350,26 +350,5 @@ impl Machine {
             detail,
             reason,
         });
-    }
-}
-
-/// Returns the caller of the request that is being applied. A caller without a credential has used
-/// the admin socket.
-pub(crate) fn caller_of(identity: &AuditIdentity) -> AuthenticatedCaller {
-    let authentication = match (identity.credential, &identity.program) {
-        (Some(id), _) => Authentication::Credential(id),
-        (None, Some(device)) => Authentication::Program(device.clone()),
-        (None, None) => {
-            let name = identity
-                .actor
-                .strip_prefix("local:")
-                .unwrap_or(&identity.actor);
-            Authentication::Local(name.to_owned())
-        }
-    };
-
-    AuthenticatedCaller {
-        authentication,
-        from: identity.from.clone(),
     }
 }

@@ -24,9 +24,10 @@ pub use outputs::{ClaimState, Conflict, OutputClaim, RunOutputs};
 pub use parameters::{Parameter, Parameters};
 
 use crate::Machine;
-use crate::access::AuthenticatedCaller;
-use crate::audit::{AuditEvent, SYSTEM_ACTOR};
+use crate::access::{AuthenticatedCaller, Authentication};
+use crate::audit::{AuditEvent, AuditLog, SYSTEM_ACTOR};
 use crate::cluster::time_correction::TimeStep;
+use crate::context::Context;
 use crate::reply::Effect;
 use crate::text::DETAIL_LEN_MAX;
 use labkeeper_model::access::AccessTarget;
@@ -44,6 +45,8 @@ const RECORD_OVERHEAD_BYTES: usize = 250;
 /// The share of either limit at which an alarm asks users to delete runs. It leaves a year at the
 /// rate above.
 const ALMOST_FULL_PERCENT: usize = 90;
+/// How many programs that have started each other are followed to find the user.
+const CALLERS_MAX: usize = 16;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RunState {
@@ -243,6 +246,10 @@ impl RunRecords {
         self.records.range(..id).rev().map(|(_, record)| record)
     }
 
+    pub(crate) fn get(&self, id: u64) -> Option<&Arc<RunRecord>> {
+        self.records.get(&id)
+    }
+
     /// Returns the record that a request has created.
     pub fn by_request(&self, id: &CommandId) -> Option<&Arc<RunRecord>> {
         self.records.get(self.by_request.get(id)?)
@@ -311,6 +318,118 @@ impl RunRecords {
             step.adjust_timer(deadline);
         }
     }
+
+    /// Stores a new record, and drops the oldest finished ones that are beyond the limits.
+    fn add_and_evict(&mut self, context: &Context, record: RunRecord, audit: &mut AuditLog) {
+        self.insert(record);
+
+        while self.is_above(100) {
+            let Some(oldest) = self.iter().find(|record| record.state.has_ended()).cloned() else {
+                break;
+            };
+            self.remove(oldest.id);
+            audit_run(
+                context,
+                &oldest,
+                msg!(run_dropped),
+                (SYSTEM_ACTOR, ""),
+                audit,
+            );
+        }
+    }
+
+    /// Gives a run its final state, and takes it out of its queue. It does nothing if the run has
+    /// already ended.
+    fn end(
+        &mut self,
+        context: &Context,
+        id: u64,
+        state: RunState,
+        message: Message,
+        by: (&str, &str),
+        audit: &mut AuditLog,
+    ) {
+        let Some(record) = self
+            .get(id)
+            .filter(|record| !record.state.has_ended())
+            .cloned()
+        else {
+            return;
+        };
+
+        if let Some(program) = &record.program {
+            let queue = self.queue_mut(program);
+            queue.waiting.retain(|waiting| *waiting != id);
+            if queue.current == Some(id) {
+                queue.current = None;
+            }
+        }
+        self.deadlines.remove(&id);
+        self.release_outputs(id);
+
+        let message = context.stored(message, DETAIL_LEN_MAX);
+        let now = context.time;
+        let separator = if message.as_stored().is_empty() {
+            ""
+        } else {
+            ": "
+        };
+        audit_run(
+            context,
+            &record,
+            joined!(state.as_str(), separator, message),
+            by,
+            audit,
+        );
+
+        self.update(id, |record| {
+            record.state = state;
+            record.message = message;
+            record.ended = Some(now);
+            record.caller = None;
+        });
+    }
+
+    /// Fails the runs whose clients have stopped reporting.
+    pub(crate) fn fire_timers(&mut self, context: &Context, audit: &mut AuditLog) {
+        let due: Vec<u64> = self
+            .deadlines
+            .iter()
+            .filter(|(_, deadline)| **deadline <= context.time)
+            .map(|(id, _)| *id)
+            .collect();
+
+        for id in due {
+            self.deadlines.remove(&id);
+            self.end(
+                context,
+                id,
+                RunState::Failed,
+                msg!(run_client_lost),
+                (SYSTEM_ACTOR, ""),
+                audit,
+            );
+        }
+    }
+
+    /// Returns a program's current run, and the user who started it or the run that has called it.
+    pub(crate) fn run_and_its_user(&self, device: &Name) -> Option<(u64, String)> {
+        let run = self.current_run(device)?;
+
+        let mut outermost = run;
+        for _ in 0..CALLERS_MAX {
+            let caller = outermost.caller.as_ref();
+            if let Some(Authentication::Program(outer)) = caller.map(|it| &it.authentication)
+                && let Some(outer) = self.current_run(outer)
+                && outer.id < outermost.id
+            {
+                outermost = outer;
+            } else {
+                break;
+            }
+        }
+        Some((run.id, outermost.user.clone()))
+    }
 }
 
 impl Machine {
@@ -319,26 +438,12 @@ impl Machine {
     }
 
     pub fn run_record(&self, id: u64) -> Option<&Arc<RunRecord>> {
-        self.run_records.records.get(&id)
+        self.run_records.get(id)
     }
 
-    /// Stores a new record, and drops the oldest finished ones that are beyond the limits.
     fn add_run_record(&mut self, record: RunRecord, effects: &mut Vec<Effect>) {
-        self.run_records.insert(record);
-
-        while self.run_records.is_above(100) {
-            let Some(oldest) = self
-                .run_records
-                .iter()
-                .find(|record| record.state.has_ended())
-                .cloned()
-            else {
-                break;
-            };
-            self.run_records.remove(oldest.id);
-            self.audit_run(&oldest, msg!(run_dropped), (SYSTEM_ACTOR, ""));
-        }
-
+        self.run_records
+            .add_and_evict(&self.context(), record, &mut self.audit);
         self.update_runs_full_alarm(effects);
     }
 
@@ -353,74 +458,22 @@ impl Machine {
             effects,
         );
     }
+}
 
-    /// Gives a run its final state, and takes it out of its queue. It does nothing if the run has
-    /// already ended.
-    fn end_run(&mut self, id: u64, state: RunState, message: Message, by: (&str, &str)) {
-        let Some(record) = self
-            .run_record(id)
-            .filter(|record| !record.state.has_ended())
-            .cloned()
-        else {
-            return;
-        };
-
-        if let Some(program) = &record.program {
-            let queue = self.run_records.queue_mut(program);
-            queue.waiting.retain(|waiting| *waiting != id);
-            if queue.current == Some(id) {
-                queue.current = None;
-            }
-        }
-        self.run_records.deadlines.remove(&id);
-        self.release_outputs(id);
-
-        let message = self.stored(message, DETAIL_LEN_MAX);
-        let now = self.time;
-        let separator = if message.as_stored().is_empty() {
-            ""
-        } else {
-            ": "
-        };
-        self.audit_run(&record, joined!(state.as_str(), separator, message), by);
-
-        self.run_records.update(id, |record| {
-            record.state = state;
-            record.message = message;
-            record.ended = Some(now);
-            record.caller = None;
-        });
-    }
-
-    fn audit_run(&mut self, record: &RunRecord, event: Message, (actor, reason): (&str, &str)) {
-        let detail = msg!(run_event, record.id, event);
-        self.write_audit(AuditEvent {
-            actor,
-            action: "run",
-            target: &record.audit_target(),
-            detail,
-            reason,
-        });
-    }
-
-    /// Fails the runs whose clients have stopped reporting.
-    pub(crate) fn fire_run_timers(&mut self) {
-        let due: Vec<u64> = self
-            .run_records
-            .deadlines
-            .iter()
-            .filter(|(_, deadline)| **deadline <= self.time)
-            .map(|(id, _)| *id)
-            .collect();
-
-        for id in due {
-            self.run_records.deadlines.remove(&id);
-            self.end_run(
-                id,
-                RunState::Failed,
-                msg!(run_client_lost),
-                (SYSTEM_ACTOR, ""),
-            );
-        }
-    }
+fn audit_run(
+    context: &Context,
+    record: &RunRecord,
+    event: Message,
+    (actor, reason): (&str, &str),
+    audit: &mut AuditLog,
+) {
+    let detail = msg!(run_event, record.id, event);
+    let event = AuditEvent {
+        actor,
+        action: "run",
+        target: &record.audit_target(),
+        detail,
+        reason,
+    };
+    audit.write(context, event);
 }

@@ -1,15 +1,18 @@
 //! Authorizes and executes the requests that start, change and delete runs. `run_record.proto`
 //! describes their fields.
 
+use super::changes::record_run_changes;
 use super::parameters::{self, Parameters};
-use super::{RunRecord, RunState};
+use super::{RunRecord, RunRecords, RunState, audit_run};
 use crate::access::Identity;
-use crate::audit::AuditEvent;
+use crate::audit::{AuditEvent, AuditLog};
+use crate::context::Context;
 use crate::reply::{Effect, Rejection, Reply};
-use crate::restores::caller_of;
+use crate::runs::running_tag;
 use crate::text::{self, ACTOR_LEN_MAX, DETAIL_LEN_MAX, REASON_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine, RequestOrigin};
 use labkeeper_model::access::{AccessTarget, Permission};
+use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{CommandId, ErrorCode, Message, Name, Scope, Value, joined, msg};
 use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
@@ -153,16 +156,17 @@ fn wrong_state(record: &RunRecord, needed: Message) -> Rejection {
     )
 }
 
-impl Machine {
-    pub(crate) fn authorize_run_op(
+impl RunRecords {
+    pub(crate) fn authorize(
         &self,
+        site: &SiteSpec,
         caller: &Identity<'_>,
         op: &RunOp,
     ) -> Result<(), Rejection> {
         let operate =
             |scope: Scope| caller.require(Permission::Operate, &AccessTarget::Scope(scope));
         let require_on = |id: u64, permission: Permission| {
-            self.run_record(id).map_or(Ok(()), |record| {
+            self.get(id).map_or(Ok(()), |record| {
                 caller.require(permission, &record.access_target(&caller.name))
             })
         };
@@ -178,13 +182,13 @@ impl Machine {
                 .segment
                 .clone()
                 .map_or(Ok(()), |segment| operate(Scope::Segment(segment))),
-            RunOp::Stop { id } if self.is_stop_safe(*id) => Ok(()),
+            RunOp::Stop { id } if self.is_stop_safe(site, *id) => Ok(()),
             RunOp::Stop { id }
             | RunOp::Edit(RunEdit { id, .. })
             | RunOp::Report(RunReport { id, .. }) => require_on(*id, Permission::Operate),
             RunOp::Delete { ids } => ids.iter().try_for_each(|id| {
                 let is_own = self
-                    .run_record(*id)
+                    .get(*id)
                     .is_some_and(|record| record.user == caller.name);
                 let permission = if is_own {
                     Permission::Operate
@@ -197,18 +201,95 @@ impl Machine {
     }
 
     /// Returns whether stopping a run sets a safe value, which any operator may do.
-    fn is_stop_safe(&self, id: u64) -> bool {
+    fn is_stop_safe(&self, site: &SiteSpec, id: u64) -> bool {
         let started = self
-            .run_record(id)
+            .get(id)
             .filter(|record| record.state != RunState::Queued);
-        let tag = started.and_then(|record| self.running_tag(record.program.as_ref()?));
+        let tag = started.and_then(|record| running_tag(site, record.program.as_ref()?));
         tag.is_some_and(|tag| {
-            self.site
-                .tag(&tag)
+            site.tag(&tag)
                 .is_some_and(|(_, spec)| spec.is_safe(&Value::Bool(false)))
         })
     }
 
+    fn require(&self, id: u64) -> Result<Arc<RunRecord>, Rejection> {
+        self.get(id)
+            .cloned()
+            .ok_or_else(|| Rejection::new(ErrorCode::UnknownRun, msg!(unknown_run, id)))
+    }
+
+    fn report(
+        &mut self,
+        context: &Context,
+        report: RunReport,
+        actor: &str,
+        audit: &mut AuditLog,
+    ) -> Result<(), Rejection> {
+        let record = self.require(report.id)?;
+        if record.state.has_ended() {
+            // A client learns only from this report that someone else has stopped its run.
+            self.update(report.id, |record| {
+                record.rows = record.rows.max(report.rows)
+            });
+            return Ok(());
+        }
+
+        if record.state != RunState::Running {
+            return Err(wrong_state(&record, msg!(run_has_not_begun)));
+        }
+        let can_end_as = |state| {
+            record.program.is_none()
+                && matches!(state, RunState::Done | RunState::Stopped | RunState::Failed)
+        };
+        if !report.end.is_none_or(can_end_as) {
+            return Err(Rejection::new(ErrorCode::BadRequest, msg!(invalid_run_end)));
+        }
+
+        let mut parameters = report.parameters;
+        if let Some(device) = record
+            .program
+            .as_ref()
+            .and_then(|program| context.site.devices.get(program))
+        {
+            for (name, parameter) in &mut parameters {
+                parameter.unit = device
+                    .tags
+                    .get(name.as_str())
+                    .map(|tag| tag.unit.clone())
+                    .unwrap_or_default();
+            }
+        }
+        // A stored parameter takes precedence over a reported one of the same name.
+        parameters.extend(record.parameters.clone());
+        parameters::check(&parameters)?;
+
+        self.update(report.id, |record| {
+            record.parameters = parameters;
+            record.rows = record.rows.max(report.rows);
+            if !report.warning.is_empty() {
+                record.warning = report.warning;
+            }
+        });
+
+        if let Some(deadline) = self.deadlines.get_mut(&report.id) {
+            *deadline = context.time.saturating_add(CLIENT_SILENCE_MAX);
+        }
+        if let Some(state) = report.end {
+            self.end(
+                context,
+                report.id,
+                state,
+                report.message.into(),
+                (actor, ""),
+                audit,
+            );
+        }
+
+        Ok(())
+    }
+}
+
+impl Machine {
     /// Checks that the site keeps records of runs.
     ///
     /// # Errors
@@ -241,17 +322,14 @@ impl Machine {
             RunOp::SetPaused { program, paused } => {
                 self.set_queue_paused(&program, paused, origin, effects)?
             }
-            RunOp::Report(report) => self.report_run(report, &origin.actor)?,
+            RunOp::Report(report) => {
+                self.run_records
+                    .report(&self.context(), report, &origin.actor, &mut self.audit)?
+            }
             RunOp::Delete { ids } => self.delete_runs(&ids, origin, effects)?,
         }
 
         Ok(Reply::Done)
-    }
-
-    fn known_run(&self, id: u64) -> Result<Arc<RunRecord>, Rejection> {
-        self.run_record(id)
-            .cloned()
-            .ok_or_else(|| Rejection::new(ErrorCode::UnknownRun, msg!(unknown_run, id)))
     }
 
     fn start_run(
@@ -311,7 +389,9 @@ impl Machine {
     ) -> Result<(), Rejection> {
         let segment = Some(self.program_spec(program)?.segment.clone());
         let queue = self.run_records.queues.get(program);
-        let is_busy = self.is_program_busy(program);
+        let is_busy =
+            self.run_records
+                .is_program_busy(&self.site, &self.runs, &self.setpoints, program);
         let must_wait = is_busy || (may_wait && queue.is_some_and(|queue| queue.pause.is_some()));
         let parameters = self.admit_run(program, &record)?;
 
@@ -339,7 +419,7 @@ impl Machine {
             }
         }
 
-        let caller = self.audit_identity.as_ref().map(caller_of);
+        let caller = self.caller.authenticated();
         let record = RunRecord {
             segment,
             parameters,
@@ -348,7 +428,7 @@ impl Machine {
         };
         let id = record.id;
 
-        self.audit_new_run(&record);
+        audit_new_run(&self.context(), &record, &mut self.audit);
         self.add_run_record(record, effects);
 
         if must_wait {
@@ -388,7 +468,7 @@ impl Machine {
         self.run_records
             .deadlines
             .insert(record.id, self.time.saturating_add(CLIENT_SILENCE_MAX));
-        self.audit_new_run(&record);
+        audit_new_run(&self.context(), &record, &mut self.audit);
         self.add_run_record(
             RunRecord {
                 state: RunState::Running,
@@ -401,59 +481,46 @@ impl Machine {
         Ok(())
     }
 
-    fn audit_new_run(&mut self, record: &RunRecord) {
-        let executor = record
-            .program
-            .as_ref()
-            .map_or_else(|| msg!(run_by_client), |program| program.as_str().into());
-        let separator = if record.parameters.is_empty() {
-            ""
-        } else {
-            ": "
-        };
-        let parameters = format!("{separator}{}", parameters::describe(&record.parameters));
-
-        self.audit_run(
-            record,
-            msg!(
-                run_requested,
-                text::quoted(&record.label),
-                executor,
-                parameters
-            ),
-            (&record.user, &record.reason),
-        );
-    }
-
     fn stop_run(
         &mut self,
         id: u64,
         origin: &RequestOrigin,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Rejection> {
-        let record = self.known_run(id)?;
+        let record = self.run_records.require(id)?;
+        let context = self.context();
         let by = (origin.actor.as_str(), origin.reason.as_str());
         match (&record.program, record.state) {
             (Some(program), RunState::Queued) => {
                 self.check_control_of_queue(program, &origin.actor)?;
-                self.end_run(
+                self.run_records.end(
+                    &context,
                     id,
                     RunState::Cancelled,
                     msg!(cancelled_by, origin.actor),
                     by,
+                    &mut self.audit,
                 );
             }
             (Some(program), RunState::Starting | RunState::Running) => {
                 self.stop_program(program, origin, effects)?
             }
-            _ => self.end_run(id, RunState::Stopped, Message::default(), by),
+            _ => self.run_records.end(
+                &context,
+                id,
+                RunState::Stopped,
+                Message::default(),
+                by,
+                &mut self.audit,
+            ),
         }
 
         Ok(())
     }
 
     fn edit_run(&mut self, edit: RunEdit, origin: &RequestOrigin) -> Result<(), Rejection> {
-        let record = self.known_run(edit.id)?;
+        let context = self.context();
+        let record = self.run_records.require(edit.id)?;
         if let Some(expected) = edit.expected_revision
             && expected != record.revision
         {
@@ -478,7 +545,7 @@ impl Machine {
                     edited.parameters.extend(edit.parameters);
                     edited.parameters =
                         self.admit_parameters(program, &edited.parameters, &origin.actor)?;
-                    self.take_over_run(&mut edited, &origin.actor);
+                    take_over_run(&context, &mut edited, &origin.actor);
                 }
                 if let Some(index) = (edit.position as usize).checked_sub(1) {
                     let waiting = &mut self.run_records.queue_mut(program).waiting;
@@ -493,7 +560,8 @@ impl Machine {
             _ => {}
         }
 
-        let has_audited_changes = self.record_run_changes(&record, &mut edited, origin);
+        let has_audited_changes =
+            record_run_changes(&context, &record, &mut edited, origin, &mut self.audit);
         if has_audited_changes && edit.position == 0 {
             self.run_records.insert(edited);
             return Ok(());
@@ -515,15 +583,10 @@ impl Machine {
             detail,
             reason: &origin.reason,
         };
-        self.audit_change(event, before.trim_end(), after.trim_end());
+        self.audit
+            .write_change(&context, event, before.trim_end(), after.trim_end());
         self.run_records.insert(edited);
         Ok(())
-    }
-
-    /// Makes the caller of the current request responsible for a queued run.
-    fn take_over_run(&self, record: &mut RunRecord, actor: &str) {
-        actor.clone_into(&mut record.user);
-        record.caller = self.audit_identity.as_ref().map(caller_of);
     }
 
     fn set_queue_paused(
@@ -534,13 +597,16 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<(), Rejection> {
         self.program_spec(program)?;
+        let context = self.context();
         let RequestOrigin { actor, reason, .. } = origin;
         if paused {
             let separator = if reason.is_empty() { "" } else { ": " };
-            self.pause_queue(
+            self.run_records.pause_queue(
+                &context,
                 program,
                 joined!(msg!(queue_paused_by, actor), separator, reason),
                 (actor, reason),
+                &mut self.audit,
             );
             return Ok(());
         }
@@ -553,8 +619,14 @@ impl Machine {
                 && self.authorize_queued_run(program, record).is_err()
             {
                 let mut record = RunRecord::clone(record);
-                self.audit_run(&record, msg!(run_taken_over, record.user), (actor, reason));
-                self.take_over_run(&mut record, actor);
+                audit_run(
+                    &context,
+                    &record,
+                    msg!(run_taken_over, record.user),
+                    (actor, reason),
+                    &mut self.audit,
+                );
+                take_over_run(&context, &mut record, actor);
                 self.run_records.insert(record);
             }
         }
@@ -574,68 +646,12 @@ impl Machine {
 
     /// Refuses a change of the queue while another user has control of the program.
     fn check_control_of_queue(&self, program: &Name, actor: &str) -> Result<(), Rejection> {
-        let Some(tag) = self.running_tag(program) else {
+        let Some(tag) = running_tag(&self.site, program) else {
             return Ok(());
         };
-        self.check_control_lock(&tag, &Value::Bool(true), actor)
+        self.control_locks
+            .check_write(&self.context(), &tag, &Value::Bool(true), actor)
             .map_err(|(code, message)| Rejection::new(code, message))
-    }
-
-    fn report_run(&mut self, report: RunReport, actor: &str) -> Result<(), Rejection> {
-        let record = self.known_run(report.id)?;
-        if record.state.has_ended() {
-            // A client learns only from this report that someone else has stopped its run.
-            self.run_records.update(report.id, |record| {
-                record.rows = record.rows.max(report.rows)
-            });
-            return Ok(());
-        }
-
-        if record.state != RunState::Running {
-            return Err(wrong_state(&record, msg!(run_has_not_begun)));
-        }
-        let can_end_as = |state| {
-            record.program.is_none()
-                && matches!(state, RunState::Done | RunState::Stopped | RunState::Failed)
-        };
-        if !report.end.is_none_or(can_end_as) {
-            return Err(Rejection::new(ErrorCode::BadRequest, msg!(invalid_run_end)));
-        }
-
-        let mut parameters = report.parameters;
-        if let Some(device) = record
-            .program
-            .as_ref()
-            .and_then(|program| self.site.devices.get(program))
-        {
-            for (name, parameter) in &mut parameters {
-                parameter.unit = device
-                    .tags
-                    .get(name.as_str())
-                    .map(|tag| tag.unit.clone())
-                    .unwrap_or_default();
-            }
-        }
-        // A stored parameter takes precedence over a reported one of the same name.
-        parameters.extend(record.parameters.clone());
-        parameters::check(&parameters)?;
-
-        self.run_records.update(report.id, |record| {
-            record.parameters = parameters;
-            record.rows = record.rows.max(report.rows);
-            if !report.warning.is_empty() {
-                record.warning = report.warning;
-            }
-        });
-
-        if let Some(deadline) = self.run_records.deadlines.get_mut(&report.id) {
-            *deadline = self.time.saturating_add(CLIENT_SILENCE_MAX);
-        }
-        if let Some(state) = report.end {
-            self.end_run(report.id, state, report.message.into(), (actor, ""));
-        }
-
-        Ok(())
     }
 
     fn delete_runs(
@@ -652,10 +668,12 @@ impl Machine {
 
         for id in ids {
             if let Some(record) = self.run_records.remove(*id) {
-                self.audit_run(
+                audit_run(
+                    &self.context(),
                     &record,
                     msg!(run_deleted, text::quoted(&record.label)),
                     (&origin.actor, &origin.reason),
+                    &mut self.audit,
                 );
             }
         }
@@ -663,4 +681,36 @@ impl Machine {
         self.update_runs_full_alarm(effects);
         Ok(())
     }
+}
+
+fn audit_new_run(context: &Context, record: &RunRecord, audit: &mut AuditLog) {
+    let executor = record
+        .program
+        .as_ref()
+        .map_or_else(|| msg!(run_by_client), |program| program.as_str().into());
+    let separator = if record.parameters.is_empty() {
+        ""
+    } else {
+        ": "
+    };
+    let parameters = format!("{separator}{}", parameters::describe(&record.parameters));
+
+    audit_run(
+        context,
+        record,
+        msg!(
+            run_requested,
+            text::quoted(&record.label),
+            executor,
+            parameters
+        ),
+        (&record.user, &record.reason),
+        audit,
+    );
+}
+
+/// Makes the caller of the current request responsible for a queued run.
+fn take_over_run(context: &Context, record: &mut RunRecord, actor: &str) {
+    actor.clone_into(&mut record.user);
+    record.caller = context.caller.authenticated();
 }

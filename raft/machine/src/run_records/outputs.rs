@@ -11,11 +11,14 @@
 //! A run claims an output before it sets it. The site never checks a command against the claims, so
 //! they block no person and no trip. A run that waits holds nothing, so runs cannot deadlock.
 
-use super::RunState;
+use super::{RunRecords, RunState};
 use crate::commands::kept::is_undelivered;
+use crate::outage::Outages;
 use crate::restores::RestoreRow;
 use crate::runs::is_program;
+use crate::state::Setpoints;
 use crate::{CommandKind, FeatureLevel, Machine, Setpoint};
+use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{CommandId, CommandState, Name, TagPath, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,9 +65,149 @@ pub enum ClaimState {
     Outdated,
 }
 
+impl RunRecords {
+    fn outputs_of(&self, run: u64) -> Option<&RunOutputs> {
+        self.outputs.get(&run)
+    }
+
+    /// Hands the outputs of an ending run to its caller, whose next inner run may rely on them.
+    pub(super) fn release_outputs(&mut self, run: u64) {
+        let caller = self.with_callers(run).get(1).copied();
+        let ended = self.outputs.remove(&run);
+
+        if let Some((caller, mut ended)) = caller.zip(ended) {
+            let outputs = self.outputs.entry(caller).or_default();
+            outputs.held.append(&mut ended.held);
+            outputs.values.append(&mut ended.values);
+        }
+    }
+
+    /// Records that a program's run has started the run of this request.
+    pub(crate) fn record_inner_run(
+        &mut self,
+        level: FeatureLevel,
+        program: &Name,
+        request: &CommandId,
+    ) {
+        let Some(caller) = self.run_with_outputs(level, program) else {
+            return;
+        };
+        let inner = self.by_request(request).filter(|record| {
+            record.program.is_some() && record.id > caller && !record.state.has_ended()
+        });
+
+        if let Some(id) = inner.map(|record| record.id) {
+            self.outputs.entry(id).or_default().caller = Some(caller);
+        }
+    }
+
+    fn run_with_outputs(&self, level: FeatureLevel, program: &Name) -> Option<u64> {
+        let record = self.record_of_journal(program)?;
+        (level >= FeatureLevel::Six).then_some(record.id)
+    }
+
+    /// The command for an unknown tag fails by itself.
+    fn claimed_outputs(
+        &self,
+        site: &SiteSpec,
+        outages: &Outages,
+        program: &Name,
+        claim: &OutputClaim,
+    ) -> BTreeSet<TagPath> {
+        let mut outputs = BTreeSet::new();
+        for tag in &claim.tags {
+            if is_output(site, program, tag) {
+                outputs.insert(tag.clone());
+            } else if claim.is_cleanup && !has_commanded(outages, program, tag.device()) {
+                // The action of a cleanup has nothing to undo on such a device, and could change
+                // any of its outputs.
+                let held = self.outputs.values().flat_map(|run| &run.held);
+                outputs.extend(held.filter(|held| held.device() == tag.device()).cloned());
+            }
+        }
+        outputs
+    }
+
+    /// Returns a run, its caller, that run's caller, and so on, as far as they have not ended.
+    fn with_callers(&self, run: u64) -> Vec<u64> {
+        let caller_of = |inner: &u64| {
+            let caller = self.outputs_of(*inner)?.caller?;
+            let is_running = self.get(caller)?.state == RunState::Running;
+            (is_running && caller < *inner).then_some(caller)
+        };
+        std::iter::successors(Some(run), caller_of).collect()
+    }
+
+    /// A run that has changed something must not wait, because it may have switched a heater on.
+    /// Its callers would wait with it.
+    fn may_wait(&self, outages: &Outages, run: u64) -> bool {
+        self.with_callers(run).into_iter().all(|id| {
+            let holds_nothing = self
+                .outputs_of(id)
+                .is_none_or(|outputs| outputs.held.is_empty());
+
+            let program = self.get(id).and_then(|run| run.program.as_ref());
+            let sent = program.and_then(|program| outages.programs.get(program));
+            let has_sent_nothing =
+                sent.is_none_or(|sent| sent.commands.values().all(|id| *id == NO_COMMAND));
+
+            holds_nothing && has_sent_nothing
+        })
+    }
+
+    fn find_conflict(
+        &self,
+        outages: &Outages,
+        setpoints: &Setpoints,
+        run: u64,
+        tags: &BTreeSet<TagPath>,
+        is_cleanup: bool,
+    ) -> Option<Conflict> {
+        let own_runs = self.with_callers(run);
+        let holds = |id: &u64, tag: &TagPath| {
+            self.outputs_of(*id)
+                .is_some_and(|outputs| outputs.held.contains(tag))
+        };
+        let may_wait = !is_cleanup && self.may_wait(outages, run);
+
+        let others = self.outputs.iter();
+        for (id, other) in others.filter(|(id, _)| !own_runs.contains(id)) {
+            let is_needed_by_other = |tag: &TagPath| {
+                let is_held = other.held.contains(tag);
+
+                // A run does not need a value that the holder has replaced.
+                let present = setpoints.get(tag).map(|setpoint| &setpoint.value);
+                let is_shared = other.shared.contains(tag) && other.values.get(tag) == present;
+                if is_cleanup {
+                    return is_held || is_shared;
+                }
+
+                // Two inner runs of one caller exclude each other too.
+                if is_held {
+                    return !holds(&run, tag);
+                }
+                if own_runs.iter().any(|id| holds(id, tag)) {
+                    return false;
+                }
+
+                // Two waiting runs could otherwise wait for what the other one shares.
+                let is_in_use = is_shared && other.awaited.is_empty();
+                let is_promised = may_wait && *id < run && other.awaited.contains(tag);
+                is_in_use || is_promised
+            };
+
+            if let Some(tag) = tags.iter().find(|tag| is_needed_by_other(tag)) {
+                let tag = tag.clone();
+                return Some(Conflict { tag, run: *id });
+            }
+        }
+        None
+    }
+}
+
 impl Machine {
     pub fn outputs_of_run(&self, run: u64) -> Option<&RunOutputs> {
-        self.run_records.outputs.get(&run)
+        self.run_records.outputs_of(run)
     }
 
     /// Returns the unfinished runs that a run has started.
@@ -77,7 +220,8 @@ impl Machine {
     /// Returns the output for which a run waits.
     pub fn awaited_output(&self, run: u64) -> Option<Conflict> {
         let outputs = self.outputs_of_run(run)?;
-        self.find_conflict(run, &outputs.awaited, false)
+        self.run_records
+            .find_conflict(&self.outages, &self.setpoints, run, &outputs.awaited, false)
     }
 
     /// Returns an output for which a run would wait although it may not, because its inner run is
@@ -85,11 +229,11 @@ impl Machine {
     pub fn output_before_inner_run(&self, run: u64) -> Option<Conflict> {
         let awaited = self.inner_runs(run).find_map(|inner| {
             let record = self.run_record(inner)?;
-            let current = self.current_run(record.program.as_ref()?)?;
+            let current = self.run_records.current_run(record.program.as_ref()?)?;
             self.awaited_output(current.id)
                 .filter(|_| record.state == RunState::Queued)
         });
-        awaited.filter(|_| !self.may_wait(run))
+        awaited.filter(|_| !self.run_records.may_wait(&self.outages, run))
     }
 
     /// Returns the outputs to which someone else has given another value than a run or its callers
@@ -98,7 +242,7 @@ impl Machine {
         let mut seen = BTreeSet::new();
         let mut changed = Vec::new();
 
-        for id in self.with_callers(run) {
+        for id in self.run_records.with_callers(run) {
             let Some((outputs, record)) = self.outputs_of_run(id).zip(self.run_record(id)) else {
                 continue;
             };
@@ -123,12 +267,17 @@ impl Machine {
     }
 
     pub fn claim_state(&self, program: &Name, claim: &OutputClaim) -> ClaimState {
-        let Some(run) = self.run_with_outputs(program) else {
+        let Some(run) = self
+            .run_records
+            .run_with_outputs(self.feature_level, program)
+        else {
             return ClaimState::Held;
         };
         let none = RunOutputs::default();
         let outputs = self.outputs_of_run(run).unwrap_or(&none);
-        let tags = self.claimed_outputs(program, claim);
+        let tags = self
+            .run_records
+            .claimed_outputs(&self.site, &self.outages, program, claim);
 
         if tags.is_subset(&outputs.held) {
             return ClaimState::Held;
@@ -136,7 +285,13 @@ impl Machine {
         if tags.is_subset(&outputs.shared) && self.present_value(claim).is_some() {
             return ClaimState::Shared;
         }
-        match self.find_conflict(run, &tags, claim.is_cleanup) {
+        match self.run_records.find_conflict(
+            &self.outages,
+            &self.setpoints,
+            run,
+            &tags,
+            claim.is_cleanup,
+        ) {
             Some(conflict) if outputs.awaited.is_empty() => ClaimState::Refused(conflict),
             Some(conflict) => ClaimState::Awaited(conflict),
             None => ClaimState::Outdated,
@@ -144,13 +299,21 @@ impl Machine {
     }
 
     pub(crate) fn claim_outputs(&mut self, program: &Name, claim: &OutputClaim) {
-        let Some(run) = self.run_with_outputs(program) else {
+        let Some(run) = self
+            .run_records
+            .run_with_outputs(self.feature_level, program)
+        else {
             return;
         };
-        let mut tags = self.claimed_outputs(program, claim);
-        let has_conflict = self.find_conflict(run, &tags, claim.is_cleanup).is_some();
+        let mut tags = self
+            .run_records
+            .claimed_outputs(&self.site, &self.outages, program, claim);
+        let has_conflict = self
+            .run_records
+            .find_conflict(&self.outages, &self.setpoints, run, &tags, claim.is_cleanup)
+            .is_some();
         let present_value = self.present_value(claim).filter(|_| has_conflict);
-        let may_wait = self.may_wait(run);
+        let may_wait = self.run_records.may_wait(&self.outages, run);
 
         let outputs = self.run_records.outputs.entry(run).or_default();
         outputs.awaited.clear();
@@ -178,7 +341,10 @@ impl Machine {
         id: CommandId,
         equal_rows: &[RestoreRow],
     ) {
-        let Some(run) = self.run_with_outputs(program) else {
+        let Some(run) = self
+            .run_records
+            .run_with_outputs(self.feature_level, program)
+        else {
             return;
         };
 
@@ -192,13 +358,13 @@ impl Machine {
 
         let restored = self.find_restore(&id).map(|restore| &restore.request.rows);
         for row in restored.into_iter().flatten().chain(equal_rows) {
-            if let Some(value) = self.accepted_value(&row.tag, &row.value) {
+            if let Some(value) = accepted_value(&self.site, &row.tag, &row.value) {
                 values.push((row.tag.clone(), value));
             }
         }
-        values.retain(|(tag, _)| self.is_output(program, tag));
+        values.retain(|(tag, _)| is_output(&self.site, program, tag));
 
-        for id in self.with_callers(run) {
+        for id in self.run_records.with_callers(run) {
             let outputs = self.run_records.outputs.entry(id).or_default();
             for (tag, value) in &values {
                 if id == run || outputs.values.contains_key(tag) {
@@ -208,81 +374,10 @@ impl Machine {
         }
     }
 
-    /// Hands the outputs of an ending run to its caller, whose next inner run may rely on them.
-    pub(super) fn release_outputs(&mut self, run: u64) {
-        let caller = self.with_callers(run).get(1).copied();
-        let ended = self.run_records.outputs.remove(&run);
-
-        if let Some((caller, mut ended)) = caller.zip(ended) {
-            let outputs = self.run_records.outputs.entry(caller).or_default();
-            outputs.held.append(&mut ended.held);
-            outputs.values.append(&mut ended.values);
-        }
-    }
-
-    /// Records that a program's run has started the run of this request.
-    pub(crate) fn record_inner_run(&mut self, program: &Name, request: &CommandId) {
-        let Some(caller) = self.run_with_outputs(program) else {
-            return;
-        };
-        let inner = self.run_records.by_request(request).filter(|record| {
-            record.program.is_some() && record.id > caller && !record.state.has_ended()
-        });
-
-        if let Some(id) = inner.map(|record| record.id) {
-            self.run_records.outputs.entry(id).or_default().caller = Some(caller);
-        }
-    }
-
-    fn run_with_outputs(&self, program: &Name) -> Option<u64> {
-        let record = self.record_of_journal(program)?;
-        (self.feature_level >= FeatureLevel::Six).then_some(record.id)
-    }
-
-    /// The command for an unknown tag fails by itself.
-    fn claimed_outputs(&self, program: &Name, claim: &OutputClaim) -> BTreeSet<TagPath> {
-        let mut outputs = BTreeSet::new();
-        for tag in &claim.tags {
-            if self.is_output(program, tag) {
-                outputs.insert(tag.clone());
-            } else if claim.is_cleanup && !self.has_commanded(program, tag.device()) {
-                // The action of a cleanup has nothing to undo on such a device, and could change
-                // any of its outputs.
-                let held = self.run_records.outputs.values().flat_map(|run| &run.held);
-                outputs.extend(held.filter(|held| held.device() == tag.device()).cloned());
-            }
-        }
-        outputs
-    }
-
-    fn has_commanded(&self, program: &Name, device: &str) -> bool {
-        self.outages.programs.get(program).is_some_and(|sent| {
-            let mut commands = sent.commands.iter();
-            commands.any(|(tag, id)| tag.device() == device && *id != NO_COMMAND)
-        })
-    }
-
-    /// Another program resets its tag `running` itself.
-    fn is_output(&self, program: &Name, tag: &TagPath) -> bool {
-        let is_start = tag.tag() == "running"
-            && Name::new(tag.device()).is_ok_and(|device| is_program(&self.site, &device));
-        let is_setpoint = self
-            .site
-            .tag(tag)
-            .is_some_and(|(_, spec)| spec.access.is_writable() && spec.action.is_none());
-
-        is_setpoint && !is_start && tag.device() != program.as_str()
-    }
-
-    fn accepted_value(&self, tag: &TagPath, value: &Value) -> Option<Value> {
-        let (_, spec) = self.site.tag(tag)?;
-        spec.accept(value).ok()
-    }
-
     /// Returns the claimed output with its value, if it has that value or is on its way there.
     fn present_value(&self, claim: &OutputClaim) -> Option<(TagPath, Value)> {
         let tag = claim.tags.first().filter(|_| claim.tags.len() == 1)?;
-        let value = self.accepted_value(tag, claim.value.as_ref()?)?;
+        let value = accepted_value(&self.site, tag, claim.value.as_ref()?)?;
         let setpoint = self.setpoints.get(tag)?;
 
         let is_in_effect = matches!(
@@ -316,78 +411,27 @@ impl Machine {
             sent.needed.insert(tag);
         }
     }
+}
 
-    /// Returns a run, its caller, that run's caller, and so on, as far as they have not ended.
-    fn with_callers(&self, run: u64) -> Vec<u64> {
-        let caller_of = |inner: &u64| {
-            let caller = self.outputs_of_run(*inner)?.caller?;
-            let is_running = self.run_record(caller)?.state == RunState::Running;
-            (is_running && caller < *inner).then_some(caller)
-        };
-        std::iter::successors(Some(run), caller_of).collect()
-    }
+fn has_commanded(outages: &Outages, program: &Name, device: &str) -> bool {
+    outages.programs.get(program).is_some_and(|sent| {
+        let mut commands = sent.commands.iter();
+        commands.any(|(tag, id)| tag.device() == device && *id != NO_COMMAND)
+    })
+}
 
-    /// A run that has changed something must not wait, because it may have switched a heater on.
-    /// Its callers would wait with it.
-    fn may_wait(&self, run: u64) -> bool {
-        self.with_callers(run).into_iter().all(|id| {
-            let holds_nothing = self
-                .outputs_of_run(id)
-                .is_none_or(|outputs| outputs.held.is_empty());
+/// Another program resets its tag `running` itself.
+fn is_output(site: &SiteSpec, program: &Name, tag: &TagPath) -> bool {
+    let is_start = tag.tag() == "running"
+        && Name::new(tag.device()).is_ok_and(|device| is_program(site, &device));
+    let is_setpoint = site
+        .tag(tag)
+        .is_some_and(|(_, spec)| spec.access.is_writable() && spec.action.is_none());
 
-            let program = self.run_record(id).and_then(|run| run.program.as_ref());
-            let sent = program.and_then(|program| self.outages.programs.get(program));
-            let has_sent_nothing =
-                sent.is_none_or(|sent| sent.commands.values().all(|id| *id == NO_COMMAND));
+    is_setpoint && !is_start && tag.device() != program.as_str()
+}
 
-            holds_nothing && has_sent_nothing
-        })
-    }
-
-    fn find_conflict(
-        &self,
-        run: u64,
-        tags: &BTreeSet<TagPath>,
-        is_cleanup: bool,
-    ) -> Option<Conflict> {
-        let own_runs = self.with_callers(run);
-        let holds = |id: &u64, tag: &TagPath| {
-            self.outputs_of_run(*id)
-                .is_some_and(|outputs| outputs.held.contains(tag))
-        };
-        let may_wait = !is_cleanup && self.may_wait(run);
-
-        let others = self.run_records.outputs.iter();
-        for (id, other) in others.filter(|(id, _)| !own_runs.contains(id)) {
-            let is_needed_by_other = |tag: &TagPath| {
-                let is_held = other.held.contains(tag);
-
-                // A run does not need a value that the holder has replaced.
-                let present = self.setpoints.get(tag).map(|setpoint| &setpoint.value);
-                let is_shared = other.shared.contains(tag) && other.values.get(tag) == present;
-                if is_cleanup {
-                    return is_held || is_shared;
-                }
-
-                // Two inner runs of one caller exclude each other too.
-                if is_held {
-                    return !holds(&run, tag);
-                }
-                if own_runs.iter().any(|id| holds(id, tag)) {
-                    return false;
-                }
-
-                // Two waiting runs could otherwise wait for what the other one shares.
-                let is_in_use = is_shared && other.awaited.is_empty();
-                let is_promised = may_wait && *id < run && other.awaited.contains(tag);
-                is_in_use || is_promised
-            };
-
-            if let Some(tag) = tags.iter().find(|tag| is_needed_by_other(tag)) {
-                let tag = tag.clone();
-                return Some(Conflict { tag, run: *id });
-            }
-        }
-        None
-    }
+fn accepted_value(site: &SiteSpec, tag: &TagPath, value: &Value) -> Option<Value> {
+    let (_, spec) = site.tag(tag)?;
+    spec.accept(value).ok()
 }

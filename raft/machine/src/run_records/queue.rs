@@ -6,16 +6,20 @@
 //! failover can neither lose a queued run nor start it twice.
 
 use super::parameters::Parameters;
-use super::{RunRecord, RunState};
-use crate::audit::{AuditEvent, AuditIdentity, SYSTEM_ACTOR};
+use super::{RunRecord, RunRecords, RunState};
+use crate::audit::{AuditEvent, AuditIdentity, AuditLog, SYSTEM_ACTOR};
 use crate::commands::admission::AdmissionError;
 use crate::commands::kept::is_undelivered;
+use crate::context::Context;
 use crate::reply::{Effect, Rejection};
-use crate::runs::{RunEnd, is_program};
+use crate::runs::{RunEnd, Runs, is_program, running_tag};
+use crate::state::Setpoints;
 use crate::text::{MESSAGE_LEN_MAX, REASON_LEN_MAX, truncate};
 use crate::{FeatureLevel, Machine, ReconcileOutcome, RequestOrigin, Setpoint, SetpointRequest};
-use labkeeper_model::site::DeviceSpec;
-use labkeeper_model::{CommandId, ErrorCode, Message, Name, SystemAlarm, TagPath, Value, msg};
+use labkeeper_model::site::{DeviceSpec, SiteSpec};
+use labkeeper_model::{
+    CommandId, ErrorCode, Message, Name, SystemAlarm, TagPath, Timestamp, Value, msg,
+};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,18 +34,178 @@ const QUEUE_ALARMS_MAX: usize = 200;
 /// silently use the values of its kept tags.
 const RECORD_TAG: &str = "run_record";
 
+impl RunRecords {
+    /// See [`Machine::record_of_journal`].
+    pub(crate) fn record_of_journal(&self, program: &Name) -> Option<&Arc<RunRecord>> {
+        self.current_run(program)
+            .filter(|record| record.state == RunState::Running)
+    }
+
+    pub(crate) fn current_run(&self, program: &Name) -> Option<&Arc<RunRecord>> {
+        self.get(self.queues.get(program)?.current?)
+    }
+
+    /// Returns the setpoint `running = true`, unless its run has ended or the program will ignore
+    /// it.
+    fn open_start<'a>(
+        &self,
+        site: &SiteSpec,
+        runs: &Runs,
+        setpoints: &'a Setpoints,
+        program: &Name,
+    ) -> Option<&'a Setpoint> {
+        let start = running_setpoint(site, setpoints, program)
+            .filter(|start| start.value == Value::Bool(true) && !is_undelivered(start.state))?;
+
+        let queue = self.queues.get(program);
+        let has_record_ended = queue.is_some_and(|queue| {
+            queue.current.is_none() && queue.last_start == Some(start.command_id)
+        });
+        let has_journal_ended = runs
+            .get(program)
+            .is_some_and(|run| run.end.is_some() && run.id == start.command_id.to_string());
+
+        (!has_record_ended && !has_journal_ended).then_some(start)
+    }
+
+    pub(crate) fn is_program_busy(
+        &self,
+        site: &SiteSpec,
+        runs: &Runs,
+        setpoints: &Setpoints,
+        program: &Name,
+    ) -> bool {
+        self.current_run(program).is_some()
+            || self.open_start(site, runs, setpoints, program).is_some()
+            || runs.get(program).is_some_and(|run| run.end.is_none())
+    }
+
+    /// If the tag is the `running` of a program whose run has neither ended nor been stopped,
+    /// returns the program and the run's start.
+    fn start_of_tag<'a>(
+        &self,
+        site: &SiteSpec,
+        level: FeatureLevel,
+        runs: &Runs,
+        setpoints: &'a Setpoints,
+        tag: &TagPath,
+    ) -> Option<(Name, &'a Setpoint)> {
+        if tag.tag() != "running" || level < FeatureLevel::Four {
+            return None;
+        }
+
+        let program = Name::new(tag.device())
+            .ok()
+            .filter(|device| program_spec(site, device).is_ok())?;
+        let start = self.open_start(site, runs, setpoints, &program)?;
+        Some((program, start))
+    }
+
+    /// Refuses `running = true` during a run, unless it repeats the start of that run. The caller
+    /// would take that run's outcome for its own.
+    pub(crate) fn check_repeated_start(
+        &self,
+        site: &SiteSpec,
+        level: FeatureLevel,
+        runs: &Runs,
+        setpoints: &Setpoints,
+        tag: &TagPath,
+        value: &Value,
+    ) -> Result<(), AdmissionError> {
+        if *value != Value::Bool(true) {
+            return Ok(());
+        }
+        let Some((program, earlier)) = self.start_of_tag(site, level, runs, setpoints, tag) else {
+            return Ok(());
+        };
+        let Some(device) = site.devices.get(&program) else {
+            return Ok(());
+        };
+
+        let record = self.current_run(&program);
+        let own_name = format!("program {}/{program}", device.segment);
+        let has_changed = |name: &Name| {
+            let used = record
+                .and_then(|record| record.parameters.get(name.as_str()))
+                .map(|parameter| &parameter.value);
+            let setpoint = setpoints.get(&TagPath::new(&device.segment, &program, name));
+            setpoint.is_some_and(|setpoint| {
+                setpoint.time > earlier.time
+                    && setpoint.actor != own_name
+                    && Some(&setpoint.value) != used
+            })
+        };
+
+        let is_requested_run = record.is_some_and(|record| {
+            record.request_hash.is_some() && record.request_id == earlier.command_id
+        });
+        if is_requested_run || Machine::parameter_tags(device).any(|(name, _)| has_changed(name)) {
+            return Err((
+                ErrorCode::ProgramBusy,
+                msg!(program_busy_with_other_parameters, program),
+            ));
+        }
+
+        Ok(())
+    }
+
+    /// Refuses a new journal for a start that has ended or was replaced. The process then reads the
+    /// tag `running` again.
+    pub(crate) fn check_new_journal(
+        &self,
+        program: &Name,
+        journal_id: &str,
+    ) -> Result<(), Rejection> {
+        let Some(queue) = self.queues.get(program) else {
+            return Ok(());
+        };
+
+        let is_last_start = queue
+            .last_start
+            .is_some_and(|start| start.to_string() == journal_id);
+        let is_starting = self
+            .current_run(program)
+            .is_some_and(|record| record.state == RunState::Starting);
+        // A run that is starting needs the journal of its own start. If no run is starting, the
+        // last start has already been used.
+        if is_starting == is_last_start {
+            return Ok(());
+        }
+
+        Err(Rejection::new(
+            ErrorCode::StaleRunWriter,
+            msg!(run_start_outdated, program),
+        ))
+    }
+
+    pub(super) fn pause_queue(
+        &mut self,
+        context: &Context,
+        program: &Name,
+        cause: Message,
+        (actor, reason): (&str, &str),
+        audit: &mut AuditLog,
+    ) {
+        let cause = context.stored(cause, MESSAGE_LEN_MAX);
+        let event = AuditEvent {
+            actor,
+            action: "run",
+            target: &format!("device/{program}"),
+            detail: msg!(queue_paused, cause),
+            reason,
+        };
+        audit.write(context, event);
+        self.queue_mut(program).pause = Some(cause);
+    }
+}
+
 impl Machine {
     /// Returns the configuration of a program.
     ///
     /// # Errors
     /// Fails if the device is not a program.
     pub fn program_spec(&self, program: &Name) -> Result<&DeviceSpec, Rejection> {
-        let device = self
-            .site
-            .devices
-            .get(program)
-            .filter(|device| is_program(&self.site, program) && device.has_program_tags());
-        device.ok_or_else(|| Rejection::new(ErrorCode::UnknownScope, msg!(not_a_program, program)))
+        program_spec(&self.site, program)
     }
 
     /// Checks that a program can be started with parameters.
@@ -74,103 +238,7 @@ impl Machine {
 
     /// Returns the record of the run that has the program's journal, while that run lasts.
     pub fn record_of_journal(&self, program: &Name) -> Option<&Arc<RunRecord>> {
-        self.current_run(program)
-            .filter(|record| record.state == RunState::Running)
-    }
-
-    pub(crate) fn current_run(&self, program: &Name) -> Option<&Arc<RunRecord>> {
-        self.run_record(self.run_records.queues.get(program)?.current?)
-    }
-
-    fn running_setpoint(&self, program: &Name) -> Option<&Setpoint> {
-        self.setpoints
-            .get(&self.running_tag(program)?)
-            .map(|setpoint| &**setpoint)
-    }
-
-    /// Returns the setpoint `running = true`, unless its run has ended or the program will ignore
-    /// it.
-    fn open_start(&self, program: &Name) -> Option<&Setpoint> {
-        let start = self
-            .running_setpoint(program)
-            .filter(|start| start.value == Value::Bool(true) && !is_undelivered(start.state))?;
-
-        let queue = self.run_records.queues.get(program);
-        let has_record_ended = queue.is_some_and(|queue| {
-            queue.current.is_none() && queue.last_start == Some(start.command_id)
-        });
-        let has_journal_ended = self
-            .runs
-            .get(program)
-            .is_some_and(|run| run.end.is_some() && run.id == start.command_id.to_string());
-
-        (!has_record_ended && !has_journal_ended).then_some(start)
-    }
-
-    pub(crate) fn is_program_busy(&self, program: &Name) -> bool {
-        self.current_run(program).is_some()
-            || self.open_start(program).is_some()
-            || self.runs.get(program).is_some_and(|run| run.end.is_none())
-    }
-
-    /// If the tag is the `running` of a program whose run has neither ended nor been stopped,
-    /// returns the program and the run's start.
-    fn start_of_tag(&self, tag: &TagPath) -> Option<(Name, &Setpoint)> {
-        if tag.tag() != "running" || self.feature_level < FeatureLevel::Four {
-            return None;
-        }
-
-        let program = Name::new(tag.device())
-            .ok()
-            .filter(|device| self.program_spec(device).is_ok())?;
-        let start = self.open_start(&program)?;
-        Some((program, start))
-    }
-
-    /// Refuses `running = true` during a run, unless it repeats the start of that run. The caller
-    /// would take that run's outcome for its own.
-    pub(crate) fn check_repeated_start(
-        &self,
-        tag: &TagPath,
-        value: &Value,
-    ) -> Result<(), AdmissionError> {
-        if *value != Value::Bool(true) {
-            return Ok(());
-        }
-        let Some((program, earlier)) = self.start_of_tag(tag) else {
-            return Ok(());
-        };
-        let Some(device) = self.site.devices.get(&program) else {
-            return Ok(());
-        };
-
-        let record = self.current_run(&program);
-        let own_name = format!("program {}/{program}", device.segment);
-        let has_changed = |name: &Name| {
-            let used = record
-                .and_then(|record| record.parameters.get(name.as_str()))
-                .map(|parameter| &parameter.value);
-            let setpoint = self
-                .setpoints
-                .get(&TagPath::new(&device.segment, &program, name));
-            setpoint.is_some_and(|setpoint| {
-                setpoint.time > earlier.time
-                    && setpoint.actor != own_name
-                    && Some(&setpoint.value) != used
-            })
-        };
-
-        let is_requested_run = record.is_some_and(|record| {
-            record.request_hash.is_some() && record.request_id == earlier.command_id
-        });
-        if is_requested_run || Self::parameter_tags(device).any(|(name, _)| has_changed(name)) {
-            return Err((
-                ErrorCode::ProgramBusy,
-                msg!(program_busy_with_other_parameters, program),
-            ));
-        }
-
-        Ok(())
+        self.run_records.record_of_journal(program)
     }
 
     /// Handles a setpoint of `running` during a run, just before it is committed. True repeats the
@@ -181,7 +249,13 @@ impl Machine {
         value: &Value,
         origin: &RequestOrigin,
     ) {
-        let Some((program, earlier)) = self.start_of_tag(&request.tag) else {
+        let Some((program, earlier)) = self.run_records.start_of_tag(
+            &self.site,
+            self.feature_level,
+            &self.runs,
+            &self.setpoints,
+            &request.tag,
+        ) else {
             return;
         };
         let earlier = earlier.command_id;
@@ -196,10 +270,12 @@ impl Machine {
         } else if queue.pause.is_none() && !queue.waiting.is_empty() {
             // A user who stops a run does not expect the next one to begin, even if this one
             // finishes before it sees the stop.
-            self.pause_queue(
+            self.run_records.pause_queue(
+                &self.context(),
                 &program,
                 msg!(queue_paused_by_stop, origin.actor),
                 (&origin.actor, &origin.reason),
+                &mut self.audit,
             );
         }
     }
@@ -220,7 +296,7 @@ impl Machine {
         }
 
         let missing = || Rejection::new(ErrorCode::UnknownTag, msg!(running_tag_missing, program));
-        let tag = self.running_tag(program).ok_or_else(missing)?;
+        let tag = running_tag(&self.site, program).ok_or_else(missing)?;
         let (_, spec) = self.site.tag(&tag).ok_or_else(missing)?;
         self.admit_write((&tag, spec), &Value::Bool(true), &record.user)
             .and_then(|value| {
@@ -231,26 +307,13 @@ impl Machine {
         self.admit_parameters(program, &record.parameters, &record.user)
     }
 
-    fn start_request(&self, program: &Name, id: CommandId) -> Option<SetpointRequest> {
-        let tag = self.running_tag(program)?;
-        let deadline = self.time.saturating_add(START_DEADLINE);
-        Some(SetpointRequest {
-            id,
-            tag,
-            value: Value::Bool(true),
-            expected_revision: None,
-            deadline,
-            ramp_per_s: None,
-        })
-    }
-
     /// Authorizes the start of a queued run for its user, as of now.
     pub(super) fn authorize_queued_run(
         &self,
         program: &Name,
         record: &RunRecord,
     ) -> Result<Option<AuditIdentity>, Rejection> {
-        let request = self.start_request(program, record.request_id);
+        let request = start_request(&self.site, self.time, program, record.request_id);
         let request = request
             .ok_or_else(|| Rejection::new(ErrorCode::UnknownScope, msg!(not_a_program, program)))?;
         match &record.caller {
@@ -267,7 +330,7 @@ impl Machine {
         let Some(record) = self.run_record(id).cloned() else {
             return;
         };
-        let Some(request) = self.start_request(program, record.request_id) else {
+        let Some(request) = start_request(&self.site, self.time, program, record.request_id) else {
             return;
         };
 
@@ -341,19 +404,17 @@ impl Machine {
     /// command or by the safe value.
     fn follow_start(&mut self, program: &Name, effects: &mut Vec<Effect>) {
         let Some(record) = self
+            .run_records
             .current_run(program)
             .filter(|record| record.state == RunState::Starting)
         else {
             return;
         };
 
-        let drift = self
-            .running_tag(program)
-            .and_then(|tag| self.drifts.get(&tag));
+        let drift = running_tag(&self.site, program).and_then(|tag| self.drifts.get(&tag));
         let was_made_safe =
             drift.is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }));
-        let own_start = self
-            .running_setpoint(program)
+        let own_start = running_setpoint(&self.site, &self.setpoints, program)
             .filter(|setpoint| setpoint.command_id == record.request_id);
         let (state, message) = match own_start {
             Some(_) if was_made_safe => (RunState::Failed, msg!(run_stopped_by_safe_value)),
@@ -396,7 +457,10 @@ impl Machine {
         else {
             return;
         };
-        if self.is_program_busy(program) {
+        if self
+            .run_records
+            .is_program_busy(&self.site, &self.runs, &self.setpoints, program)
+        {
             return;
         }
 
@@ -404,16 +468,16 @@ impl Machine {
             .authorize_queued_run(program, &next)
             .and_then(|identity| {
                 let parameters = self.admit_run(program, &next)?;
-                Self::check_units(&next, &parameters)?;
+                check_units(&next, &parameters)?;
                 Ok((identity, parameters))
             });
         match admitted {
             Ok((identity, parameters)) => {
                 self.run_records
                     .update(next.id, |record| record.parameters = parameters);
-                let outer_identity = std::mem::replace(&mut self.audit_identity, identity);
-                self.begin_run(program, next.id, effects);
-                self.audit_identity = outer_identity;
+                self.with_identity(identity, |machine| {
+                    machine.begin_run(program, next.id, effects)
+                });
             }
             Err(rejection) => self.pause_with_alarm(
                 program,
@@ -421,52 +485,6 @@ impl Machine {
                 effects,
             ),
         }
-    }
-
-    /// Refuses a queued run if a new configuration has given one of its parameters another unit.
-    fn check_units(record: &RunRecord, admitted: &Parameters) -> Result<(), Rejection> {
-        let changed = record
-            .parameters
-            .iter()
-            .zip(admitted.values())
-            .find(|((_, queued), current)| queued.unit != current.unit);
-        let Some(((name, _), _)) = changed else {
-            return Ok(());
-        };
-
-        Err(Rejection::new(
-            ErrorCode::WrongUnit,
-            msg!(parameter_unit_changed, name),
-        ))
-    }
-
-    /// Refuses a new journal for a start that has ended or was replaced. The process then reads the
-    /// tag `running` again.
-    pub(crate) fn check_new_journal(
-        &self,
-        program: &Name,
-        journal_id: &str,
-    ) -> Result<(), Rejection> {
-        let Some(queue) = self.run_records.queues.get(program) else {
-            return Ok(());
-        };
-
-        let is_last_start = queue
-            .last_start
-            .is_some_and(|start| start.to_string() == journal_id);
-        let is_starting = self
-            .current_run(program)
-            .is_some_and(|record| record.state == RunState::Starting);
-        // A run that is starting needs the journal of its own start. If no run is starting, the
-        // last start has already been used.
-        if is_starting == is_last_start {
-            return Ok(());
-        }
-
-        Err(Rejection::new(
-            ErrorCode::StaleRunWriter,
-            msg!(run_start_outdated, program),
-        ))
     }
 
     /// Marks the starting run as running, or creates the record of a run that was started through
@@ -489,6 +507,7 @@ impl Machine {
         let now = self.time;
 
         if let Some(id) = self
+            .run_records
             .current_run(program)
             .filter(|record| record.state == RunState::Starting)
             .map(|record| record.id)
@@ -503,8 +522,7 @@ impl Machine {
 
         self.end_current_run(program, RunState::Failed, msg!(run_replaced), effects);
 
-        let start = self
-            .running_setpoint(program)
+        let start = running_setpoint(&self.site, &self.setpoints, program)
             .filter(|setpoint| setpoint.value == Value::Bool(true));
         let last_start = start.map_or(request_id, |start| start.command_id);
         let command = self.commands.get(&request_id);
@@ -563,8 +581,7 @@ impl Machine {
 
             // A safe value is written without a command, so the start is still the tag's setpoint.
             // The trip may have ended by now.
-            let is_start_current = self
-                .running_setpoint(program)
+            let is_start_current = running_setpoint(&self.site, &self.setpoints, program)
                 .is_some_and(|start| Some(start.command_id) == last_start);
             if state == RunState::Stopped && is_start_current {
                 self.end_current_run(program, state, msg!(run_stopped_by_safe_value), effects);
@@ -597,46 +614,49 @@ impl Machine {
         message: Message,
         effects: &mut Vec<Effect>,
     ) {
-        let Some(id) = self.current_run(program).map(|record| record.id) else {
+        let Some(id) = self
+            .run_records
+            .current_run(program)
+            .map(|record| record.id)
+        else {
             return;
         };
 
-        self.end_run(id, state, message, (SYSTEM_ACTOR, ""));
+        let context = self.context();
+        self.run_records.end(
+            &context,
+            id,
+            state,
+            message,
+            (SYSTEM_ACTOR, ""),
+            &mut self.audit,
+        );
         if state != RunState::Failed {
             return;
         }
 
         if self.run_records.queue_mut(program).waiting.is_empty() {
-            self.pause_queue(
+            self.run_records.pause_queue(
+                &context,
                 program,
                 msg!(queue_paused_by_failure, id),
                 (SYSTEM_ACTOR, ""),
+                &mut self.audit,
             );
         } else {
             self.pause_with_alarm(program, msg!(queue_paused_by_failure, id), effects);
         }
     }
 
-    pub(super) fn pause_queue(
-        &mut self,
-        program: &Name,
-        cause: Message,
-        (actor, reason): (&str, &str),
-    ) {
-        let cause = self.stored(cause, MESSAGE_LEN_MAX);
-        self.write_audit(AuditEvent {
-            actor,
-            action: "run",
-            target: &format!("device/{program}"),
-            detail: msg!(queue_paused, cause),
-            reason,
-        });
-        self.run_records.queue_mut(program).pause = Some(cause);
-    }
-
     fn pause_with_alarm(&mut self, program: &Name, cause: Message, effects: &mut Vec<Effect>) {
         self.raise_queue_alarm(program, msg!(queue_needs_decision, program, cause), effects);
-        self.pause_queue(program, cause, (SYSTEM_ACTOR, ""));
+        self.run_records.pause_queue(
+            &self.context(),
+            program,
+            cause,
+            (SYSTEM_ACTOR, ""),
+            &mut self.audit,
+        );
     }
 
     pub(super) fn end_pause(&mut self, program: &Name, effects: &mut Vec<Effect>) {
@@ -680,7 +700,14 @@ impl Machine {
                 .chain(queue.waiting.iter().map(|id| (*id, RunState::Cancelled)))
                 .collect();
             for (id, state) in &ended {
-                self.end_run(*id, *state, msg!(run_program_removed), (SYSTEM_ACTOR, ""));
+                self.run_records.end(
+                    &self.context(),
+                    *id,
+                    *state,
+                    msg!(run_program_removed),
+                    (SYSTEM_ACTOR, ""),
+                    &mut self.audit,
+                );
             }
 
             if !ended.is_empty() {
@@ -711,11 +738,13 @@ impl Machine {
         let of_clients = self.run_records.deadlines.keys().copied();
         let unfinished: Vec<u64> = of_programs.chain(of_clients).collect();
         for id in unfinished {
-            self.end_run(
+            self.run_records.end(
+                &self.context(),
                 id,
                 RunState::Failed,
                 msg!(run_ended_by_restore),
                 (SYSTEM_ACTOR, ""),
+                &mut self.audit,
             );
         }
 
@@ -730,4 +759,61 @@ impl Machine {
             self.pause_with_alarm(&program, msg!(queue_restored), effects);
         }
     }
+}
+
+/// See [`Machine::program_spec`].
+pub(super) fn program_spec<'a>(
+    site: &'a SiteSpec,
+    program: &Name,
+) -> Result<&'a DeviceSpec, Rejection> {
+    let device = site
+        .devices
+        .get(program)
+        .filter(|device| is_program(site, program) && device.has_program_tags());
+    device.ok_or_else(|| Rejection::new(ErrorCode::UnknownScope, msg!(not_a_program, program)))
+}
+
+fn running_setpoint<'a>(
+    site: &SiteSpec,
+    setpoints: &'a Setpoints,
+    program: &Name,
+) -> Option<&'a Setpoint> {
+    setpoints
+        .get(&running_tag(site, program)?)
+        .map(|setpoint| &**setpoint)
+}
+
+fn start_request(
+    site: &SiteSpec,
+    now: Timestamp,
+    program: &Name,
+    id: CommandId,
+) -> Option<SetpointRequest> {
+    let tag = running_tag(site, program)?;
+    let deadline = now.saturating_add(START_DEADLINE);
+    Some(SetpointRequest {
+        id,
+        tag,
+        value: Value::Bool(true),
+        expected_revision: None,
+        deadline,
+        ramp_per_s: None,
+    })
+}
+
+/// Refuses a queued run if a new configuration has given one of its parameters another unit.
+fn check_units(record: &RunRecord, admitted: &Parameters) -> Result<(), Rejection> {
+    let changed = record
+        .parameters
+        .iter()
+        .zip(admitted.values())
+        .find(|((_, queued), current)| queued.unit != current.unit);
+    let Some(((name, _), _)) = changed else {
+        return Ok(());
+    };
+
+    Err(Rejection::new(
+        ErrorCode::WrongUnit,
+        msg!(parameter_unit_changed, name),
+    ))
 }

@@ -67,7 +67,7 @@ impl Machine {
             changes.truncate(ENTRIES_MAX);
             changes.push(LimitChange {
                 target: "site".to_owned(),
-                detail: msg!(more_limits_changed, omitted, self.site_version),
+                detail: msg!(more_limits_changed, omitted, self.site_history.version()),
                 before: String::new(),
                 after: String::new(),
             });
@@ -81,7 +81,8 @@ impl Machine {
                 detail: change.detail,
                 reason: &origin.reason,
             };
-            self.audit_change(event, &change.before, &change.after);
+            self.audit
+                .write_change(&self.context(), event, &change.before, &change.after);
         }
     }
 }

@@ -70,14 +70,14 @@ impl Machine {
         check_len("the actor", &origin.actor, ACTOR_LEN_MAX)?;
         check_len("the reason", &origin.reason, REASON_LEN_MAX)?;
         if let Some(expected) = expected_version
-            && expected != self.site_version
+            && expected != self.site_history.version()
         {
-            let message = msg!(site_version_conflict, self.site_version, expected);
+            let message = msg!(site_version_conflict, self.site_history.version(), expected);
             return Err(Rejection::new(ErrorCode::SiteConflict, message));
         }
 
         reject_errors(self.site_problems(site))?;
-        self.check_secrets(site)
+        self.access.check_secrets(site)
     }
 
     /// An address is compared with the nodes only if the configuration is valid by itself, so that
@@ -105,12 +105,15 @@ impl Machine {
         let reason = origin.reason.as_str();
         self.check_site_request(&site, expected_version, origin)?;
         if site == *self.site {
-            return Ok(Reply::SiteVersion(self.site_version));
+            return Ok(Reply::SiteVersion(self.site_history.version()));
         }
         self.check_runs_are_stopped(&site)?;
-        let deployer = self.deployer_grants();
+        let deployer = self
+            .access
+            .deployer_grants(&self.context(), &self.run_records);
         if let Some(deployer) = &deployer {
-            self.check_declared_grants(&site, deployer)?;
+            self.access
+                .check_declared_grants(&self.context(), &site, deployer)?;
         }
 
         let mut changes = diff(&self.site, &site);
@@ -121,17 +124,16 @@ impl Machine {
         }
         let moved = self.moves_that_raise_epochs(&site);
 
-        // The version saturates after 2^64 changes of the site, which takes half a million years at
-        // one per microsecond.
-        self.site_version = self.site_version.saturating_add(1);
-        self.record_device_moves(&site, self.site_version);
+        let version = self.site_history.next_version();
+        self.record_device_moves(&site, version);
         if self.feature_level() >= FeatureLevel::Five {
             self.carry_over(&site, effects);
         }
 
         let previous = std::mem::replace(&mut self.site, Arc::new(site));
         if self.feature_level() >= FeatureLevel::Four {
-            self.record_site_version(&previous, &changes, origin);
+            self.site_history
+                .record(&self.context(), &previous, &changes, origin);
         }
         effects.push(Effect::SiteChanged);
 
@@ -139,9 +141,10 @@ impl Machine {
             self.audit_changed_limits(&previous, origin);
         }
         let detail = self.describe_site_change(&changes);
-        let versions = [self.site_version.saturating_sub(1), self.site_version]
-            .map(|version| format!("version {version}"));
-        self.audit_change(
+        let versions =
+            [version.saturating_sub(1), version].map(|version| format!("version {version}"));
+        self.audit.write_change(
+            &self.context(),
             AuditEvent {
                 actor,
                 action: "site",
@@ -155,16 +158,23 @@ impl Machine {
 
         self.drop_removed_tags(effects);
         self.drop_unconfigured_records();
-        self.drop_unconfigured_locks(effects);
+        self.control_locks
+            .drop_unconfigured(&self.context(), &mut self.audit, effects);
         self.apply_config_to_interlocks(&previous, effects);
-        self.apply_config_to_programs(&previous, deployer.as_deref(), actor);
+        self.access.apply_config_to_programs(
+            &self.context(),
+            &previous,
+            deployer.as_deref(),
+            actor,
+            &mut self.audit,
+        );
 
         self.reindex_written_commands(&previous);
         self.raise_epochs_after_moves(&moved, effects);
         self.move_to_new_homes(&previous, effects);
         self.review_placement(effects);
 
-        Ok(Reply::SiteVersion(self.site_version))
+        Ok(Reply::SiteVersion(version))
     }
 
     /// Cancels the outstanding commands of removed tags, and deletes their setpoints.
@@ -205,11 +215,8 @@ impl Machine {
                 .get(device)
                 .is_some_and(|spec| spec.segment == quarantine.segment)
         });
-        self.drop_unconfigured_paths();
-        self.reach_reports
-            .retain(|segment, _| site.segments.contains_key(segment.as_str()));
-        self.cooldowns
-            .retain(|segment, _| site.segments.contains_key(segment.as_str()));
+        self.paths.drop_unconfigured(&self.site, &self.nodes);
+        self.reach.drop_unconfigured(&site);
     }
 
     /// Returns the pairs of segments (from, to) between which `next` moves a device that needs a
@@ -255,7 +262,7 @@ impl Machine {
 
         for to in moved.iter().map(|(_, to)| to).collect::<BTreeSet<_>>() {
             let owner = self.stored_ownership(to.as_str()).owner;
-            let session = owner.and_then(|owner| self.sessions.get(&owner));
+            let session = owner.and_then(|owner| self.sessions.get(owner));
             if let Some(last_renewal) = session.map(|session| session.renewed) {
                 self.grant(
                     to.as_str(),
@@ -303,7 +310,7 @@ impl Machine {
             more => msg!(and_more_changes, more),
         };
 
-        msg!(site_changed, self.site_version, shown, more)
+        msg!(site_changed, self.site_history.version(), shown, more)
     }
 }
 

@@ -7,7 +7,7 @@
 use crate::commands::kept::is_undelivered;
 use crate::outage::Work;
 use crate::reply::Rejection;
-use crate::runs::is_program;
+use crate::runs::{is_program, running_tag};
 use crate::{FeatureLevel, Machine, Setpoint};
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{CommandId, ErrorCode, Name, TagPath, Value, msg};
@@ -26,7 +26,10 @@ pub struct StoppedRun {
 impl Machine {
     /// Returns whether a program has a run that is starting, running or paused.
     pub fn has_run_in_progress(&self, program: &Name) -> bool {
-        self.program_spec(program).is_ok() && self.is_program_busy(program)
+        self.program_spec(program).is_ok()
+            && self
+                .run_records
+                .is_program_busy(&self.site, &self.runs, &self.setpoints, program)
     }
 
     /// Returns the runs that must end before `next` is applied, ordered by program.
@@ -41,7 +44,7 @@ impl Machine {
             if !self.has_run_in_progress(program) {
                 continue;
             }
-            let Some(running) = self.running_tag(program) else {
+            let Some(running) = running_tag(&self.site, program) else {
                 continue;
             };
 

@@ -5,6 +5,7 @@
 
 use super::diff::{diff, redact_secrets};
 use crate::Machine;
+use crate::context::Context;
 use crate::request::RequestOrigin;
 use labkeeper_model::site::{DeviceSpec, SiteSpec, TagMap};
 use labkeeper_model::{Name, Timestamp};
@@ -47,22 +48,47 @@ pub struct SiteVersion {
     pub added: BTreeSet<String>,
 }
 
-impl Machine {
-    pub const fn site_versions(&self) -> &SiteVersions {
-        &self.site_versions
+/// The number of the active configuration, and the recent versions.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SiteHistory {
+    /// 0 before the first configuration.
+    version: u64,
+    recent: SiteVersions,
+}
+
+impl SiteHistory {
+    pub(crate) fn restore(version: u64, recent: SiteVersions) -> Self {
+        Self { version, recent }
+    }
+
+    pub(crate) const fn version(&self) -> u64 {
+        self.version
+    }
+
+    pub(crate) const fn recent(&self) -> &SiteVersions {
+        &self.recent
+    }
+
+    /// Counts a new configuration, and returns its number.
+    pub(super) fn next_version(&mut self) -> u64 {
+        // The version saturates after 2^64 changes of the site, which takes half a million years at
+        // one per microsecond.
+        self.version = self.version.saturating_add(1);
+        self.version
     }
 
     /// Records the active configuration as a new version.
-    pub(super) fn record_site_version(
+    pub(super) fn record(
         &mut self,
+        context: &Context,
         previous: &SiteSpec,
         changes: &[String],
         origin: &RequestOrigin,
     ) {
-        let (replaced, added) = difference(previous, &self.site);
-        self.site_versions.push_back(Arc::new(SiteVersion {
-            number: self.site_version,
-            time: self.time,
+        let (replaced, added) = difference(previous, &context.site);
+        self.recent.push_back(Arc::new(SiteVersion {
+            number: self.version,
+            time: context.time,
             actor: origin.actor.clone(),
             reason: origin.reason.clone(),
             is_from_browser: origin.client == BROWSER,
@@ -76,17 +102,19 @@ impl Machine {
             added,
         }));
 
-        let mut items: usize = self
-            .site_versions
-            .iter()
-            .map(|version| version.item_count())
-            .sum();
-        while self.site_versions.len() > VERSIONS_MAX || items > ITEMS_MAX {
+        let mut items: usize = self.recent.iter().map(|version| version.item_count()).sum();
+        while self.recent.len() > VERSIONS_MAX || items > ITEMS_MAX {
             items -= self
-                .site_versions
+                .recent
                 .pop_front()
                 .map_or(items, |oldest| oldest.item_count());
         }
+    }
+}
+
+impl Machine {
+    pub const fn site_versions(&self) -> &SiteVersions {
+        self.site_history.recent()
     }
 }
 

@@ -37,8 +37,9 @@ fn site(tags: &[(&str, &str)]) -> SiteSpec {
 
 fn apply(machine: &mut Machine, site: &SiteSpec, client: &str) {
     let previous = std::mem::replace(&mut machine.site, Arc::new(site.clone()));
-    machine.site_version += 1;
-    machine.record_site_version(
+    machine.site_history.next_version();
+    machine.site_history.record(
+        &machine.context(),
         &previous,
         &diff(&previous, site),
         &RequestOrigin::new("ann", "").with_client(client),
@@ -47,8 +48,8 @@ fn apply(machine: &mut Machine, site: &SiteSpec, client: &str) {
 
 fn rebuilt(machine: &Machine, number: u64) -> Option<SiteSpec> {
     site_at(
-        (machine.site_version, &machine.site),
-        &machine.site_versions,
+        (machine.site_version(), &machine.site),
+        machine.site_versions(),
         number,
     )
 }
@@ -57,8 +58,8 @@ fn rebuilt(machine: &Machine, number: u64) -> Option<SiteSpec> {
 fn undone(machine: &Machine, tags: &[(&str, &str)]) -> Vec<u64> {
     let lines = diff(&machine.site, &site(tags));
     undone_edits(
-        (machine.site_version, &machine.site),
-        &machine.site_versions,
+        (machine.site_version(), &machine.site),
+        machine.site_versions(),
         &lines,
     )
     .iter()
@@ -90,7 +91,7 @@ fn every_kept_version_is_rebuilt_exactly() {
     }
     assert_eq!((rebuilt(&machine, 0), rebuilt(&machine, 6)), (None, None));
     assert_eq!(
-        machine.site_versions[1].item_count(),
+        machine.site_versions()[1].item_count(),
         3,
         "the device, its changed tag and its new tag"
     );

@@ -14,6 +14,11 @@ use labkeeper_model::{
     CommandId, CommandState, Epoch, ErrorCode, LogIndex, Message, NodeId, Revision, TagPath,
     Timestamp, Value,
 };
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The setpoints by tag.
+pub(crate) type Setpoints = BTreeMap<TagPath, Arc<Setpoint>>;
 
 /// A tag's setpoint: the desired value. Its state is that of the command that set it.
 #[derive(Clone, Debug, PartialEq)]

@@ -1,8 +1,10 @@
 //! Join codes. Each code admits one node. That node may retry, for example after a crash. It is
 //! recognized by its key, which no other node can present.
 
-use super::{Hash, KeyStage};
-use crate::audit::AuditEvent;
+use super::{Hash, KeyStage, KeyState};
+use crate::audit::{AuditEvent, AuditLog};
+use crate::cluster::nodes::Nodes;
+use crate::context::Context;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine, NODES_MAX, NodeInfo};
@@ -36,48 +38,41 @@ pub struct JoinTicket {
     pub key: Hash,
 }
 
-impl Machine {
-    /// Checks whether a node may join with this ticket at the site time.
-    ///
-    /// # Errors
-    /// Fails if the code is missing, unknown, used or expired, or if the site knows the node by
-    /// another key.
-    pub fn check_ticket(
+impl KeyState {
+    /// See [`Machine::check_ticket`].
+    pub(crate) fn check_ticket(
         &self,
+        now: Timestamp,
+        nodes: &Nodes,
         node: &NodeInfo,
         ticket: Option<JoinTicket>,
     ) -> Result<(), Rejection> {
         let refuse = |code, message: Message| Err(Rejection::new(code, message));
         let Some(JoinTicket { code, key }) = ticket else {
-            let is_unsecured = self.keys.stage == KeyStage::Clear;
+            let is_unsecured = self.stage == KeyStage::Clear;
             return if is_unsecured {
                 Ok(())
             } else {
                 refuse(ErrorCode::JoinCodeNeeded, msg!(join_code_needed, node.name))
             };
         };
-        let Some(invite) = self.keys.invites.iter().find(|invite| invite.code == code) else {
+        let Some(invite) = self.invites.iter().find(|invite| invite.code == code) else {
             return refuse(ErrorCode::JoinCodeUnknown, msg!(unknown_join_code));
         };
 
-        let existing_id = self
-            .nodes
-            .iter()
-            .find(|(_, existing)| existing.instance == node.instance)
-            .map(|(id, _)| *id);
-        let has_other_key =
-            existing_id.is_some_and(|id| self.keys.node_keys.get(&id) != Some(&key));
+        let existing_id = nodes.id_of_instance(node);
+        let has_other_key = existing_id.is_some_and(|id| self.node_keys.get(&id) != Some(&key));
 
         match invite.used_by {
             Some(id) if existing_id != Some(id) || has_other_key => refuse(
                 ErrorCode::JoinCodeUsed,
-                msg!(join_code_used, self.node_name(id)),
+                msg!(join_code_used, nodes.name(id)),
             ),
-            None if self.time >= invite.expires => refuse(
+            None if now >= invite.expires => refuse(
                 ErrorCode::JoinCodeLate,
                 msg!(
                     join_code_expired,
-                    self.time.saturating_since(invite.expires).as_secs()
+                    now.saturating_since(invite.expires).as_secs()
                 ),
             ),
             None if has_other_key => refuse(
@@ -90,9 +85,12 @@ impl Machine {
 
     pub(super) fn invite(
         &mut self,
+        context: &Context,
+        nodes: &Nodes,
         code: Hash,
         lifetime: Duration,
         actor: &str,
+        audit: &mut AuditLog,
     ) -> Result<(), Rejection> {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         if lifetime > INVITE_LIFETIME_MAX {
@@ -101,28 +99,44 @@ impl Machine {
                 msg!(join_code_lifetime_too_long),
             ));
         }
-        self.check_secured()?;
+        self.check_secured(nodes)?;
         // During a CA rotation, the code would name a CA that is about to be replaced.
-        self.check_not_beyond(KeyStage::Secure)?;
+        self.check_not_beyond(nodes, KeyStage::Secure)?;
 
-        if self.keys.invites.iter().all(|invite| invite.code != code) {
-            if self.keys.invites.len() >= INVITES_MAX {
-                self.keys.invites.remove(0);
+        if self.invites.iter().all(|invite| invite.code != code) {
+            if self.invites.len() >= INVITES_MAX {
+                self.invites.remove(0);
             }
-            self.keys.invites.push(Invite {
+            self.invites.push(Invite {
                 code,
-                expires: self.time.saturating_add(lifetime),
+                expires: context.time.saturating_add(lifetime),
                 used_by: None,
             });
-            self.write_audit(AuditEvent {
+            let event = AuditEvent {
                 actor,
                 action: "keys",
                 target: "site",
                 detail: msg!(node_invited, lifetime.as_secs()),
                 reason: "",
-            });
+            };
+            audit.write(context, event);
         }
         Ok(())
+    }
+}
+
+impl Machine {
+    /// Checks whether a node may join with this ticket at the site time.
+    ///
+    /// # Errors
+    /// Fails if the code is missing, unknown, used or expired, or if the site knows the node by
+    /// another key.
+    pub fn check_ticket(
+        &self,
+        node: &NodeInfo,
+        ticket: Option<JoinTicket>,
+    ) -> Result<(), Rejection> {
+        self.keys.check_ticket(self.time, &self.nodes, node, ticket)
     }
 
     pub(super) fn admit_invited(

@@ -14,8 +14,10 @@ mod invites;
 
 pub use invites::{INVITE_LIFETIME_MAX, INVITES_MAX, Invite, JoinTicket};
 
-use crate::audit::{AuditEvent, SYSTEM_ACTOR};
-use crate::cluster::nodes::unknown_node;
+use crate::access::AccessState;
+use crate::audit::{AuditEvent, AuditLog, SYSTEM_ACTOR};
+use crate::cluster::nodes::Nodes;
+use crate::context::Context;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine, NodeInfo};
@@ -98,6 +100,225 @@ impl KeyState {
             (KeyStage::Trusting, _) => Some(KeyStage::Using),
         }
     }
+
+    /// See [`Machine::nodes_awaited_for_keys`].
+    pub(crate) fn awaited_names(&self, nodes: &Nodes) -> Vec<String> {
+        self.awaited.iter().map(|id| nodes.name(*id)).collect()
+    }
+
+    /// Handles the removal of a node: it gets no more keys, and the current step does not wait for
+    /// it.
+    pub(crate) fn remove_node(
+        &mut self,
+        context: &Context,
+        nodes: &Nodes,
+        node: NodeId,
+        audit: &mut AuditLog,
+    ) {
+        self.node_keys.remove(&node);
+        self.stop_awaiting(context, nodes, node, audit);
+    }
+
+    fn secure(
+        &mut self,
+        context: &Context,
+        nodes: &Nodes,
+        authority: Hash,
+        actor: &str,
+        audit: &mut AuditLog,
+    ) -> Result<(), Rejection> {
+        check_len("the actor", actor, ACTOR_LEN_MAX)?;
+
+        if self.stage == KeyStage::Clear {
+            // A single node has no peers to wait for.
+            self.authorities = vec![authority];
+            self.secured = nodes.len() == 1;
+            let stage = if self.secured {
+                KeyStage::Secure
+            } else {
+                KeyStage::Listening
+            };
+            self.enter_stage(context, nodes, stage, actor, audit);
+        } else if self.undoing {
+            self.undoing = false;
+            self.enter_next_stage(context, nodes, actor, audit);
+        }
+
+        Ok(())
+    }
+
+    fn undo_secure(
+        &mut self,
+        context: &Context,
+        access: &AccessState,
+        nodes: &Nodes,
+        actor: &str,
+        audit: &mut AuditLog,
+    ) -> Result<(), Rejection> {
+        check_len("the actor", actor, ACTOR_LEN_MAX)?;
+        if access.auth_required {
+            return Err(Rejection::new(
+                ErrorCode::SiteClosed,
+                msg!(closed_site_needs_keys),
+            ));
+        }
+        self.check_not_beyond(nodes, KeyStage::Secure)?;
+
+        if self.stage != KeyStage::Clear && !self.undoing {
+            self.undoing = true;
+            self.secured = false;
+            self.invites.clear();
+            self.enter_next_stage(context, nodes, actor, audit);
+        }
+
+        Ok(())
+    }
+
+    /// Starts a CA rotation. Until the new CA starts signing, another CA may replace it, because
+    /// the only node that had the new CA's key may be gone.
+    fn rekey(
+        &mut self,
+        context: &Context,
+        nodes: &Nodes,
+        authority: Hash,
+        actor: &str,
+        audit: &mut AuditLog,
+    ) -> Result<(), Rejection> {
+        check_len("the actor", actor, ACTOR_LEN_MAX)?;
+        self.check_secured(nodes)?;
+
+        if !self.authorities.contains(&authority) {
+            self.check_not_beyond(nodes, KeyStage::Trusting)?;
+            self.authorities.truncate(1);
+            self.authorities.push(authority);
+            self.invites.clear();
+            self.enter_stage(context, nodes, KeyStage::Trusting, actor, audit);
+        }
+
+        Ok(())
+    }
+
+    fn register_node_key(
+        &mut self,
+        nodes: &Nodes,
+        node: NodeId,
+        key: Hash,
+    ) -> Result<(), Rejection> {
+        let name = &nodes.require(node)?.name;
+        if self.stage == KeyStage::Clear {
+            return Ok(());
+        }
+
+        let registered = *self.node_keys.entry(node).or_insert(key);
+        if registered != key {
+            return Err(Rejection::new(
+                ErrorCode::KeysUnusable,
+                msg!(node_key_differs, name),
+            ));
+        }
+        Ok(())
+    }
+
+    fn stop_awaiting(
+        &mut self,
+        context: &Context,
+        nodes: &Nodes,
+        node: NodeId,
+        audit: &mut AuditLog,
+    ) {
+        let was_awaited = self.awaited.remove(&node);
+        if was_awaited && self.awaited.is_empty() {
+            self.secured = self.stage >= KeyStage::Secure;
+            self.enter_next_stage(context, nodes, SYSTEM_ACTOR, audit);
+        }
+    }
+
+    fn enter_next_stage(
+        &mut self,
+        context: &Context,
+        nodes: &Nodes,
+        actor: &str,
+        audit: &mut AuditLog,
+    ) {
+        if let Some(stage) = self.next() {
+            self.enter_stage(context, nodes, stage, actor, audit);
+        }
+    }
+
+    fn enter_stage(
+        &mut self,
+        context: &Context,
+        nodes: &Nodes,
+        stage: KeyStage,
+        actor: &str,
+        audit: &mut AuditLog,
+    ) {
+        let detail = joined!(self.stage.as_str(), " -> ", stage.as_str());
+        let event = AuditEvent {
+            actor,
+            action: "keys",
+            target: "site",
+            detail,
+            reason: "",
+        };
+        audit.write(context, event);
+
+        // Each entry makes one step, so there are never more steps than entries.
+        let step = self.step.saturating_add(1);
+        match stage {
+            KeyStage::Clear => *self = KeyState::default(),
+            KeyStage::Secure => self.authorities.truncate(1),
+            KeyStage::Using => self.authorities.reverse(),
+            KeyStage::Listening | KeyStage::Speaking | KeyStage::Trusting => {}
+        }
+
+        self.stage = stage;
+        self.step = step;
+        self.awaited = nodes.ids().copied().collect();
+    }
+
+    /// See [`Machine::check_secured`].
+    pub(crate) fn check_secured(&self, nodes: &Nodes) -> Result<(), Rejection> {
+        match self.stage {
+            _ if self.secured => Ok(()),
+            KeyStage::Clear => Err(Rejection::new(
+                ErrorCode::NotSecured,
+                msg!(site_has_no_keys),
+            )),
+            _ => Err(self.changing_error(nodes)),
+        }
+    }
+
+    fn check_not_beyond(&self, nodes: &Nodes, stage: KeyStage) -> Result<(), Rejection> {
+        if self.stage > stage {
+            Err(self.changing_error(nodes))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn changing_error(&self, nodes: &Nodes) -> Rejection {
+        let message = msg!(
+            keys_are_changing,
+            self.stage.as_str(),
+            self.awaited_names(nodes).join(", ")
+        );
+        Rejection::new(ErrorCode::KeysChanging, message)
+    }
+
+    /// Ends any key change that was in progress, because a single node has no peers to wait for.
+    /// Invalidates all join codes.
+    pub(super) fn reset(&mut self, context: &Context, authority: Option<Hash>) {
+        let step = self.step.saturating_add(1);
+        *self = authority.map_or_else(KeyState::default, |authority| KeyState {
+            stage: KeyStage::Secure,
+            step,
+            secured: true,
+            authorities: vec![authority],
+            awaited: [NodeId(context.applied)].into(),
+            ..KeyState::default()
+        });
+    }
 }
 
 /// The commands about keys, which nodes send. Each is idempotent. If a user requested the command,
@@ -147,11 +368,7 @@ impl Machine {
 
     /// Returns the names of the nodes that have not yet reported the current key step as reached.
     pub fn nodes_awaited_for_keys(&self) -> Vec<String> {
-        self.keys
-            .awaited
-            .iter()
-            .map(|id| self.node_name(*id))
-            .collect()
+        self.keys.awaited_names(&self.nodes)
     }
 
     pub(crate) fn keys_command(
@@ -166,20 +383,42 @@ impl Machine {
             ));
         }
 
+        let context = self.context();
         match command {
-            KeyCommand::Secure { authority, actor } => self.secure(authority, &actor)?,
-            KeyCommand::Undo { actor } => self.undo_secure(&actor)?,
-            KeyCommand::Rekey { authority, actor } => self.rekey(authority, &actor)?,
-            KeyCommand::RegisterNodeKey { node, key } => self.register_node_key(node, key)?,
-            KeyCommand::StepReached { node, step } if step == self.keys.step => {
-                self.stop_awaiting(node)
+            KeyCommand::Secure { authority, actor } => {
+                self.keys
+                    .secure(&context, &self.nodes, authority, &actor, &mut self.audit)?
             }
+            KeyCommand::Undo { actor } => self.keys.undo_secure(
+                &context,
+                &self.access,
+                &self.nodes,
+                &actor,
+                &mut self.audit,
+            )?,
+            KeyCommand::Rekey { authority, actor } => {
+                self.keys
+                    .rekey(&context, &self.nodes, authority, &actor, &mut self.audit)?
+            }
+            KeyCommand::RegisterNodeKey { node, key } => {
+                self.keys.register_node_key(&self.nodes, node, key)?
+            }
+            KeyCommand::StepReached { node, step } if step == self.keys.step => self
+                .keys
+                .stop_awaiting(&context, &self.nodes, node, &mut self.audit),
             KeyCommand::StepReached { .. } => {}
             KeyCommand::Invite {
                 code,
                 lifetime,
                 actor,
-            } => self.invite(code, lifetime, &actor)?,
+            } => self.keys.invite(
+                &context,
+                &self.nodes,
+                code,
+                lifetime,
+                &actor,
+                &mut self.audit,
+            )?,
             KeyCommand::Admit {
                 node,
                 level,
@@ -190,158 +429,11 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    /// Handles the removal of a node: it gets no more keys, and the current step does not wait for
-    /// it.
-    pub(crate) fn remove_node_key(&mut self, node: NodeId) {
-        self.keys.node_keys.remove(&node);
-        self.stop_awaiting(node);
-    }
-
-    fn secure(&mut self, authority: Hash, actor: &str) -> Result<(), Rejection> {
-        check_len("the actor", actor, ACTOR_LEN_MAX)?;
-
-        if self.keys.stage == KeyStage::Clear {
-            // A single node has no peers to wait for.
-            self.keys.authorities = vec![authority];
-            self.keys.secured = self.nodes.len() == 1;
-            let stage = if self.keys.secured {
-                KeyStage::Secure
-            } else {
-                KeyStage::Listening
-            };
-            self.enter_stage(stage, actor);
-        } else if self.keys.undoing {
-            self.keys.undoing = false;
-            self.enter_next_stage(actor);
-        }
-
-        Ok(())
-    }
-
-    fn undo_secure(&mut self, actor: &str) -> Result<(), Rejection> {
-        check_len("the actor", actor, ACTOR_LEN_MAX)?;
-        if self.requires_auth() {
-            return Err(Rejection::new(
-                ErrorCode::SiteClosed,
-                msg!(closed_site_needs_keys),
-            ));
-        }
-        self.check_not_beyond(KeyStage::Secure)?;
-
-        if self.keys.stage != KeyStage::Clear && !self.keys.undoing {
-            self.keys.undoing = true;
-            self.keys.secured = false;
-            self.keys.invites.clear();
-            self.enter_next_stage(actor);
-        }
-
-        Ok(())
-    }
-
-    /// Starts a CA rotation. Until the new CA starts signing, another CA may replace it, because
-    /// the only node that had the new CA's key may be gone.
-    fn rekey(&mut self, authority: Hash, actor: &str) -> Result<(), Rejection> {
-        check_len("the actor", actor, ACTOR_LEN_MAX)?;
-        self.check_secured()?;
-
-        if !self.keys.authorities.contains(&authority) {
-            self.check_not_beyond(KeyStage::Trusting)?;
-            self.keys.authorities.truncate(1);
-            self.keys.authorities.push(authority);
-            self.keys.invites.clear();
-            self.enter_stage(KeyStage::Trusting, actor);
-        }
-
-        Ok(())
-    }
-
-    fn register_node_key(&mut self, node: NodeId, key: Hash) -> Result<(), Rejection> {
-        let name = &self
-            .nodes
-            .get(&node)
-            .ok_or_else(|| unknown_node(node))?
-            .name;
-        if self.keys.stage == KeyStage::Clear {
-            return Ok(());
-        }
-
-        let registered = *self.keys.node_keys.entry(node).or_insert(key);
-        if registered != key {
-            return Err(Rejection::new(
-                ErrorCode::KeysUnusable,
-                msg!(node_key_differs, name),
-            ));
-        }
-        Ok(())
-    }
-
-    fn stop_awaiting(&mut self, node: NodeId) {
-        let was_awaited = self.keys.awaited.remove(&node);
-        if was_awaited && self.keys.awaited.is_empty() {
-            self.keys.secured = self.keys.stage >= KeyStage::Secure;
-            self.enter_next_stage(SYSTEM_ACTOR);
-        }
-    }
-
-    fn enter_next_stage(&mut self, actor: &str) {
-        if let Some(stage) = self.keys.next() {
-            self.enter_stage(stage, actor);
-        }
-    }
-
-    fn enter_stage(&mut self, stage: KeyStage, actor: &str) {
-        let detail = joined!(self.keys.stage.as_str(), " -> ", stage.as_str());
-        self.write_audit(AuditEvent {
-            actor,
-            action: "keys",
-            target: "site",
-            detail,
-            reason: "",
-        });
-
-        // Each entry makes one step, so there are never more steps than entries.
-        let step = self.keys.step.saturating_add(1);
-        match stage {
-            KeyStage::Clear => self.keys = KeyState::default(),
-            KeyStage::Secure => self.keys.authorities.truncate(1),
-            KeyStage::Using => self.keys.authorities.reverse(),
-            KeyStage::Listening | KeyStage::Speaking | KeyStage::Trusting => {}
-        }
-
-        self.keys.stage = stage;
-        self.keys.step = step;
-        self.keys.awaited = self.nodes.keys().copied().collect();
-    }
-
     /// Checks that the site has keys, and that all its nodes accept only authenticated members.
     ///
     /// # Errors
     /// Fails if the site runs without TLS, or is switching to or from TLS.
     pub fn check_secured(&self) -> Result<(), Rejection> {
-        match self.keys.stage {
-            _ if self.keys.secured => Ok(()),
-            KeyStage::Clear => Err(Rejection::new(
-                ErrorCode::NotSecured,
-                msg!(site_has_no_keys),
-            )),
-            _ => Err(self.keys_changing_error()),
-        }
-    }
-
-    fn check_not_beyond(&self, stage: KeyStage) -> Result<(), Rejection> {
-        if self.keys.stage > stage {
-            Err(self.keys_changing_error())
-        } else {
-            Ok(())
-        }
-    }
-
-    fn keys_changing_error(&self) -> Rejection {
-        let message = msg!(
-            keys_are_changing,
-            self.keys.stage.as_str(),
-            self.nodes_awaited_for_keys().join(", ")
-        );
-        Rejection::new(ErrorCode::KeysChanging, message)
+        self.keys.check_secured(&self.nodes)
     }
 }

@@ -1,22 +1,26 @@
 //! The life cycle of a control lock: taking, renewing and giving it back, and its expiry.
 
 use super::{
-    CLIENT_LEN_MAX, CONTROL_DURATION_MAX, CONTROL_DURATION_MIN, ControlLock, LockLoss,
-    LockLossCause,
+    CLIENT_LEN_MAX, CONTROL_DURATION_MAX, CONTROL_DURATION_MIN, ControlLock, ControlLocks,
+    LockLoss, LockLossCause,
 };
-use crate::audit::{AuditEvent, SYSTEM_ACTOR};
+use crate::RequestOrigin;
+use crate::audit::{AuditEvent, AuditLog, SYSTEM_ACTOR};
+use crate::context::Context;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{self, ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
-use crate::{Machine, RequestOrigin};
-use labkeeper_model::{ErrorCode, Message, Scope, joined, msg};
+use labkeeper_model::site::SiteSpec;
+use labkeeper_model::{ErrorCode, Message, Scope, Timestamp, joined, msg};
 use std::time::Duration;
 
-impl Machine {
-    pub(super) fn take_control(
+impl ControlLocks {
+    pub(super) fn take(
         &mut self,
+        context: &Context,
         scope: Scope,
         duration: Duration,
         origin: RequestOrigin,
+        audit: &mut AuditLog,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         check_actor(&origin.actor)?;
@@ -30,14 +34,14 @@ impl Machine {
                 msg!(invalid_control_duration, min, max, given),
             ));
         }
-        self.check_scope(&scope)?;
+        check_scope(&context.site, &scope)?;
 
         // A lock whose handover is due does not block. Otherwise a client that keeps renewing it
         // could keep control while its user is away.
-        let conflicts = self.conflicting_locks(&scope, &origin.actor);
+        let conflicts = self.conflicting(context, &scope, &origin.actor);
         let blocking = conflicts.iter().find_map(|other| {
-            let lock = self.control_locks.held.get(other)?;
-            (!lock.is_handover_due(self.time)).then_some((other, lock))
+            let lock = self.held.get(other)?;
+            (!lock.is_handover_due(context.time)).then_some((other, lock))
         });
         if let Some((other, lock)) = blocking {
             return Err(Rejection::new(
@@ -48,31 +52,35 @@ impl Machine {
 
         // End expired locks first, because this entry may come before the `FireTimers` entry that
         // would record their expiry.
-        self.fire_control_lock_timers(effects);
+        self.fire_timers(context, audit, effects);
         for other in &conflicts {
-            self.end_control(
+            self.end(
+                context,
                 other,
                 LockLossCause::Taken {
                     by: origin.actor.clone(),
                 },
+                audit,
                 effects,
             );
         }
 
-        self.begin_control(scope, duration, origin, effects);
+        self.begin(context, scope, duration, origin, audit, effects);
         Ok(Reply::Done)
     }
 
-    fn begin_control(
+    fn begin(
         &mut self,
+        context: &Context,
         scope: Scope,
         duration: Duration,
         origin: RequestOrigin,
+        audit: &mut AuditLog,
         effects: &mut Vec<Effect>,
     ) {
-        let current = self.control_locks.held.get(&scope);
+        let current = self.held.get(&scope);
         let same_holder =
-            current.filter(|lock| lock.is_active(self.time) && lock.holder == origin.actor);
+            current.filter(|lock| lock.is_active(context.time) && lock.holder == origin.actor);
         let is_repeat = same_holder.is_some_and(|lock| {
             (&lock.client, &lock.reason, lock.duration)
                 == (&origin.client, &origin.reason, duration)
@@ -80,9 +88,9 @@ impl Machine {
         // A holder who takes the lock again does not escape a handover request.
         let (since, handover_request) = match same_holder {
             Some(lock) => (lock.since, lock.handover_request.clone()),
-            None => (self.time, None),
+            None => (context.time, None),
         };
-        let until = self.time.saturating_add(duration);
+        let until = context.time.saturating_add(duration);
 
         // Taking the same lock again only extends it, like a renewal, which is not audited either.
         if !is_repeat {
@@ -92,13 +100,14 @@ impl Machine {
                 msg!(through_client, origin.client)
             };
             let detail = msg!(control_taken, client_suffix, text::duration(duration));
-            self.write_audit(AuditEvent {
+            let event = AuditEvent {
                 actor: &origin.actor,
                 action: "control",
                 target: &scope.to_string(),
                 detail,
                 reason: &origin.reason,
-            });
+            };
+            audit.write(context, event);
         }
 
         let lock = ControlLock {
@@ -110,25 +119,26 @@ impl Machine {
             until,
             handover_request,
         };
-        self.control_locks.held.insert(scope.clone(), lock);
+        self.held.insert(scope.clone(), lock);
         effects.push(Effect::ControlChanged { scope });
     }
 
-    pub(super) fn renew_control(
+    pub(super) fn renew(
         &mut self,
+        context: &Context,
         scope: &Scope,
         actor: &str,
         client: &str,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
-        self.check_scope(scope)?;
+        check_scope(&context.site, scope)?;
 
-        let now = self.time;
-        let held = self.control_locks.held.get_mut(scope);
+        let now = context.time;
+        let held = self.held.get_mut(scope);
         let own_lock = held
             .filter(|lock| lock.is_active(now) && lock.holder == actor && lock.client == client);
         let Some(lock) = own_lock else {
-            return Err(self.not_held_error(scope, actor));
+            return Err(self.not_held_error(context.time, scope, actor));
         };
 
         lock.until = now.saturating_add(lock.duration);
@@ -139,35 +149,37 @@ impl Machine {
     }
 
     /// Gives a lock back. Succeeds if there is no active lock, so that a retry is harmless.
-    pub(super) fn give_control(
+    pub(super) fn give(
         &mut self,
+        context: &Context,
         scope: &Scope,
         actor: &str,
+        audit: &mut AuditLog,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         check_actor(actor)?;
-        self.check_scope(scope)?;
+        check_scope(&context.site, scope)?;
 
         let Some(lock) = self
-            .control_locks
             .held
             .get(scope)
-            .filter(|lock| lock.is_active(self.time))
+            .filter(|lock| lock.is_active(context.time))
         else {
             return Ok(Reply::Done);
         };
         if lock.holder != actor {
-            return Err(self.not_held_error(scope, actor));
+            return Err(self.not_held_error(context.time, scope, actor));
         }
 
-        self.control_locks.held.remove(scope);
-        self.write_audit(AuditEvent {
+        self.held.remove(scope);
+        let event = AuditEvent {
             actor,
             action: "control",
             target: &scope.to_string(),
             detail: msg!(control_released),
             reason: "",
-        });
+        };
+        audit.write(context, event);
         effects.push(Effect::ControlChanged {
             scope: scope.clone(),
         });
@@ -175,25 +187,31 @@ impl Machine {
     }
 
     /// Ends the locks that were not renewed in time.
-    pub(crate) fn fire_control_lock_timers(&mut self, effects: &mut Vec<Effect>) {
+    pub(crate) fn fire_timers(
+        &mut self,
+        context: &Context,
+        audit: &mut AuditLog,
+        effects: &mut Vec<Effect>,
+    ) {
         let expired = self
-            .control_locks
             .held
             .iter()
-            .filter(|(_, lock)| !lock.is_active(self.time));
+            .filter(|(_, lock)| !lock.is_active(context.time));
         for scope in expired.map(|(scope, _)| scope.clone()).collect::<Vec<_>>() {
-            self.end_control(&scope, LockLossCause::Expired, effects);
+            self.end(context, &scope, LockLossCause::Expired, audit, effects);
         }
     }
 
     /// Takes a lock from its holder, and records the cause for the holder's next request.
-    pub(super) fn end_control(
+    pub(super) fn end(
         &mut self,
+        context: &Context,
         scope: &Scope,
         cause: LockLossCause,
+        audit: &mut AuditLog,
         effects: &mut Vec<Effect>,
     ) {
-        let Some(lock) = self.control_locks.held.remove(scope) else {
+        let Some(lock) = self.held.remove(scope) else {
             return;
         };
 
@@ -205,73 +223,61 @@ impl Machine {
             }
         };
         let detail = joined!(lock.holder, " ", description);
-        self.write_audit(AuditEvent {
+        let event = AuditEvent {
             actor,
             action: "control",
             target: &scope.to_string(),
             detail,
             reason,
-        });
+        };
+        audit.write(context, event);
 
         let loss = LockLoss {
             holder: lock.holder,
             client: lock.client,
-            at: self.time,
+            at: context.time,
             cause,
         };
-        self.control_locks.lost.insert(scope.clone(), loss);
+        self.lost.insert(scope.clone(), loss);
         effects.push(Effect::ControlChanged {
             scope: scope.clone(),
         });
     }
 
     /// Removes the locks and losses of scopes that were removed from the configuration.
-    pub(crate) fn drop_unconfigured_locks(&mut self, effects: &mut Vec<Effect>) {
+    pub(crate) fn drop_unconfigured(
+        &mut self,
+        context: &Context,
+        audit: &mut AuditLog,
+        effects: &mut Vec<Effect>,
+    ) {
         let unconfigured = self
-            .control_locks
             .held
             .keys()
-            .filter(|scope| !scope.is_configured(&self.site));
+            .filter(|scope| !scope.is_configured(&context.site));
         for scope in unconfigured.cloned().collect::<Vec<_>>() {
-            self.control_locks.held.remove(&scope);
+            self.held.remove(&scope);
             let detail = msg!(control_scope_removed);
-            self.write_audit(AuditEvent {
+            let event = AuditEvent {
                 actor: SYSTEM_ACTOR,
                 action: "control",
                 target: &scope.to_string(),
                 detail,
                 reason: "",
-            });
+            };
+            audit.write(context, event);
             effects.push(Effect::ControlChanged { scope });
         }
 
-        let site = &self.site;
-        self.control_locks
-            .lost
-            .retain(|scope, _| scope.is_configured(site));
-    }
-
-    pub(super) fn check_scope(&self, scope: &Scope) -> Result<(), Rejection> {
-        if scope.is_configured(&self.site) {
-            return Ok(());
-        }
-
-        Err(Rejection::new(
-            ErrorCode::UnknownScope,
-            msg!(unknown_scope, scope.kind(), scope.name()),
-        ))
+        let site = &context.site;
+        self.lost.retain(|scope, _| scope.is_configured(site));
     }
 
     /// Builds the rejection for an actor who does not hold a lock. The message names the holder, or
     /// explains how the actor lost the lock.
-    fn not_held_error(&self, scope: &Scope, actor: &str) -> Rejection {
-        let current = self
-            .control_locks
-            .held
-            .get(scope)
-            .filter(|lock| lock.is_active(self.time));
+    fn not_held_error(&self, now: Timestamp, scope: &Scope, actor: &str) -> Rejection {
+        let current = self.held.get(scope).filter(|lock| lock.is_active(now));
         let loss = self
-            .control_locks
             .lost
             .get(scope)
             .filter(|loss| loss.holder == actor)
@@ -296,6 +302,17 @@ impl Machine {
         };
         Rejection::new(ErrorCode::ControlNotHeld, message)
     }
+}
+
+pub(super) fn check_scope(site: &SiteSpec, scope: &Scope) -> Result<(), Rejection> {
+    if scope.is_configured(site) {
+        return Ok(());
+    }
+
+    Err(Rejection::new(
+        ErrorCode::UnknownScope,
+        msg!(unknown_scope, scope.kind(), scope.name()),
+    ))
 }
 
 /// Describes who holds a lock, until when and why.

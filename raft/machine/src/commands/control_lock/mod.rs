@@ -26,8 +26,10 @@ mod contention;
 mod lifecycle;
 mod view;
 
+use crate::RequestOrigin;
+use crate::audit::AuditLog;
+use crate::context::Context;
 use crate::reply::{Effect, Rejection, Reply};
-use crate::{Machine, RequestOrigin};
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{Message, Scope, Timestamp, msg};
 use std::collections::BTreeMap;
@@ -167,14 +169,14 @@ impl ControlLocks {
             .chain(self.lost.keys())
             .find(|scope| !scope.is_configured(site))
     }
-}
 
-impl Machine {
-    pub(crate) fn control_op(
+    pub(crate) fn apply(
         &mut self,
+        context: &Context,
         scope: Scope,
         op: ControlOp,
         origin: RequestOrigin,
+        audit: &mut AuditLog,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         let RequestOrigin {
@@ -184,11 +186,13 @@ impl Machine {
             ..
         } = &origin;
         match op {
-            ControlOp::Take { duration } => self.take_control(scope, duration, origin, effects),
-            ControlOp::Renew => self.renew_control(&scope, actor, client, effects),
-            ControlOp::Give => self.give_control(&scope, actor, effects),
-            ControlOp::Ask => self.ask_for_control(&scope, actor, reason, effects),
-            ControlOp::Break => self.break_control(&scope, actor, reason, effects),
+            ControlOp::Take { duration } => {
+                self.take(context, scope, duration, origin, audit, effects)
+            }
+            ControlOp::Renew => self.renew(context, &scope, actor, client, effects),
+            ControlOp::Give => self.give(context, &scope, actor, audit, effects),
+            ControlOp::Ask => self.ask(context, &scope, actor, reason, audit, effects),
+            ControlOp::Break => self.break_lock(context, &scope, actor, reason, audit, effects),
         }
     }
 }

@@ -9,16 +9,18 @@
 //! `report` applies the owner's reports on an action. The owner ensures that an action is sent at
 //! most once: it reports that it is about to send it, and waits until that report is committed.
 
-use crate::commands::setpoint::{CommandRefusal, is_same_value};
-use crate::commands::{CommandPhase, DEADLINE_AHEAD_MAX};
+use crate::commands::setpoint::is_same_value;
+use crate::commands::submission::{
+    CommandRefusal, Submission, check_deadline, check_id, check_text_lengths, configured_tag,
+    rejected,
+};
+use crate::context::Context;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{ActionCall, CommandKind, TagCommand};
-use crate::text::{self, ACTOR_LEN_MAX, MESSAGE_LEN_MAX, REASON_LEN_MAX, VALUE_LEN_MAX};
+use crate::text;
 use crate::{ActionSender, Machine, RequestOrigin};
 use labkeeper_model::site::SiteSpec;
-use labkeeper_model::{
-    CommandId, CommandState, ErrorCode, Revision, TagPath, Timestamp, Value, msg,
-};
+use labkeeper_model::{CommandId, CommandState, ErrorCode, TagPath, Timestamp, Value, msg};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -54,17 +56,8 @@ impl Machine {
         origin: RequestOrigin,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
-        if request.id == CommandId([0; 16]) {
-            return Err(Rejection::new(
-                ErrorCode::BadCommandId,
-                msg!(command_id_is_zero),
-            ));
-        }
-        text::check_len("the actor", &origin.actor, ACTOR_LEN_MAX)?;
-        text::check_len("the reason", &origin.reason, REASON_LEN_MAX)?;
-        if let Some(Value::Text(value)) = &request.value {
-            text::check_len("the value", value, VALUE_LEN_MAX)?;
-        }
+        check_id(request.id)?;
+        check_text_lengths(&origin, request.value.as_ref())?;
         text::check_len(
             "the JSON of the arguments",
             &request.arguments,
@@ -103,22 +96,17 @@ impl Machine {
             .err()
             .map(|refusal| refusal.message.clone());
 
-        let record = self.new_action_record(request, origin, requested, outcome);
-        let is_accepted = record.error.is_none();
-        let phase = if is_accepted {
-            CommandPhase::Outstanding
-        } else {
-            CommandPhase::Ended
-        };
-        self.commands.insert(Arc::clone(&record), phase);
-        effects.push(Effect::CommandChanged { id: record.id });
+        let is_accepted = outcome.is_ok();
+        let context = self.context();
+        let record = new_command(&context, request, origin, requested, outcome);
+        let record = self.store_new_command(record, effects);
 
         let detail = match &record.error {
             None if !record.call.arguments.is_empty() => msg!(action_run, record.call.arguments),
             None => msg!(action_run, text::value(&record.requested)),
             Some((_, message)) => message.clone(),
         };
-        self.audit_command(&record, None, detail);
+        self.audit.write_command(&context, &record, None, detail);
 
         if is_accepted && self.is_stop(&record) {
             self.cancel_for_stop(&record, effects);
@@ -136,17 +124,8 @@ impl Machine {
         origin: &RequestOrigin,
         requested: &Value,
     ) -> Result<Value, CommandRefusal> {
-        let rejected = |code, message| CommandRefusal {
-            state: CommandState::Rejected,
-            code,
-            message,
-        };
-
         let tag = &request.tag;
-        let (_, spec) = self
-            .site
-            .tag(tag)
-            .ok_or_else(|| rejected(ErrorCode::UnknownTag, msg!(unknown_tag, tag)))?;
+        let spec = configured_tag(&self.site, tag)?;
         if spec.action.is_none() {
             return Err(rejected(ErrorCode::TagIsNoAction, msg!(not_an_action, tag)));
         }
@@ -184,28 +163,11 @@ impl Machine {
         let is_stop = stop.is_some();
         let accepted = match stop {
             Some(value) => value,
-            None => self
-                .admit_write((tag, spec), requested, &origin.actor)
-                .map_err(|(code, message)| rejected(code, message))?,
+            None => self.admit_write((tag, spec), requested, &origin.actor)?,
         };
-        self.check_selection((tag, spec), &request.id, &accepted, &origin.actor)
-            .map_err(|(code, message)| rejected(code, message))?;
+        self.check_selection((tag, spec), &request.id, &accepted, &origin.actor)?;
 
-        if request.deadline > self.time.saturating_add(DEADLINE_AHEAD_MAX) {
-            let hours = DEADLINE_AHEAD_MAX.as_secs() / 3600;
-            return Err(rejected(
-                ErrorCode::BadDeadline,
-                msg!(deadline_too_far, tag, hours),
-            ));
-        }
-        if request.deadline <= self.time {
-            let message = msg!(action_expired, tag);
-            return Err(CommandRefusal {
-                state: CommandState::Expired,
-                code: ErrorCode::Expired,
-                message,
-            });
-        }
+        check_deadline(CommandKind::Action, tag, request.deadline, self.time)?;
 
         // A stop waits for no other command, so it cannot be part of a cycle.
         if !is_stop && let Some(message) = self.find_deadlock(&request.sender, tag) {
@@ -228,48 +190,6 @@ impl Machine {
         }
 
         Ok(accepted)
-    }
-
-    fn new_action_record(
-        &self,
-        request: ActionRequest,
-        origin: RequestOrigin,
-        requested: Value,
-        outcome: Result<Value, CommandRefusal>,
-    ) -> Arc<TagCommand> {
-        let (accepted, state, error) = match outcome {
-            Ok(accepted) => (Some(accepted), CommandState::Committed, None),
-            Err(refusal) => (
-                None,
-                refusal.state,
-                Some((refusal.code, self.stored(refusal.message, MESSAGE_LEN_MAX))),
-            ),
-        };
-
-        Arc::new(TagCommand {
-            id: request.id,
-            tag: request.tag,
-            requested,
-            accepted,
-            revision: Revision(0),
-            expected_revision: None,
-            deadline: request.deadline,
-            actor: origin.actor,
-            reason: origin.reason,
-            log_index: self.applied,
-            steps: vec![(state, self.time)],
-            error,
-            owner: None,
-            kind: CommandKind::Action,
-            ramp_per_s: None,
-            probe_before: None,
-            dispatched_epoch: None,
-            call: ActionCall {
-                arguments: request.arguments,
-                sender: request.sender,
-                ..ActionCall::default()
-            },
-        })
     }
 
     /// Returns the value that an action writes if the request has none.
@@ -323,5 +243,32 @@ impl Machine {
             .filter(|record| changed.contains(&record.tag))
             .map(|record| record.id)
             .collect()
+    }
+}
+
+fn new_command(
+    context: &Context,
+    request: ActionRequest,
+    origin: RequestOrigin,
+    requested: Value,
+    outcome: Result<Value, CommandRefusal>,
+) -> TagCommand {
+    let submission = Submission {
+        id: request.id,
+        kind: CommandKind::Action,
+        tag: request.tag,
+        requested,
+        deadline: request.deadline,
+        origin,
+    };
+    let call = ActionCall {
+        arguments: request.arguments,
+        sender: request.sender,
+        ..ActionCall::default()
+    };
+
+    TagCommand {
+        call,
+        ..submission.into_command(context, outcome)
     }
 }

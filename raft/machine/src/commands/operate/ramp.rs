@@ -538,7 +538,12 @@ impl Machine {
                 detail: msg!(ramp_stopped, position_text),
                 reason: &ramp.reason,
             };
-            self.audit_change(event, &text::value(&previous.value), &text::value(&value));
+            self.audit.write_change(
+                &self.context(),
+                event,
+                &text::value(&previous.value),
+                &text::value(&value),
+            );
 
             // The value was read from the device, so it counts as verified. The revision saturates
             // after 2^64 changes of one tag.

@@ -330,7 +330,7 @@ impl Machine {
         let user = || {
             self.access
                 .credentials
-                .get(&self.audit_identity.as_ref()?.credential?)?
+                .get(&self.caller.credential()?)?
                 .user
                 .as_ref()
         };
