@@ -13,10 +13,10 @@
 use super::{PUSHED_SOURCE, PythonDriver};
 use crate::driver::{Driver as _, DriverError, Reading};
 use crate::python::array;
+use crate::python::permission::UNGUARDED;
 use crate::python::wire::{self, ToDriverKind, pb};
 use labkeeper_model::site::PythonLink;
 use labkeeper_model::{BadReason, Value};
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -29,9 +29,9 @@ const SUBSCRIPTION_ERROR: &str = "subscription_error";
 
 impl PythonDriver {
     pub(super) async fn read_tag(&mut self, tag: usize) -> Result<Reading, DriverError> {
-        self.port
-            .iter_mut()
-            .for_each(|port| port.unfinished_setter = None);
+        if let Some(port) = &mut self.process.port {
+            port.unfinished_setter = None;
+        }
         if let Some(reading) = self.reading_without_call(tag) {
             return Ok(reading);
         }
@@ -45,14 +45,16 @@ impl PythonDriver {
 
         match result {
             Ok(reading) => {
-                self.failed_getters.record_return(tag);
-                self.refusing_getters.remove(&tag);
+                self.getters.record_reading(tag);
                 Ok(reading)
             }
-            Err(error) if self.python.link == PythonLink::None || self.port.is_none() => Err(error),
+            Err(error) if self.python.link == PythonLink::None || !self.process.is_running() => {
+                Err(error)
+            }
             Err(error) if error.device_responded() => Err(self.on_getter_refused(tag, error)),
             Err(error) => self
-                .failed_getters
+                .getters
+                .failed
                 .record_failure(tag, &error, Instant::now())
                 .ok_or(error),
         }
@@ -60,25 +62,25 @@ impl PythonDriver {
 
     fn reading_without_call(&self, tag: usize) -> Option<Reading> {
         let name = &self.tags[tag].0;
-        if let Some(reason) = self.missing_member(name, "getter", &self.class.read) {
+        if let Some(reason) = self.missing_member(name, "getter", &self.process.class.read) {
             return Some(Reading::Bad(BadReason::Configuration, reason));
         }
 
-        let is_refused =
-            self.are_events_paused || self.port.as_ref().is_some_and(|port| port.has_refused_send);
+        let port = self.process.port.as_ref();
+        let is_refused = self.events.are_paused() || port.is_some_and(|port| port.has_refused_send);
         match name.as_str() {
             SUBSCRIPTION_FAILED if is_refused => Some(Reading::Value(Value::Bool(true))),
             SUBSCRIPTION_ERROR if is_refused => {
-                Some(Reading::Value(Value::Text(super::UNGUARDED.to_owned())))
+                Some(Reading::Value(Value::Text(UNGUARDED.to_owned())))
             }
             _ => {
                 // Another failure would reopen the driver, which ends a running action.
-                let timeout = if self.running_action.is_some() {
+                let timeout = if self.action.is_running() {
                     Duration::MAX
                 } else {
                     self.device.timeout
                 };
-                self.failed_getters.suspended(tag, timeout, Instant::now())
+                self.getters.failed.suspended(tag, timeout, Instant::now())
             }
         }
     }
@@ -94,9 +96,9 @@ impl PythonDriver {
             )
             .await;
 
-        let received = self.port.as_mut().and_then(|port| port.array.take());
+        let received = self.process.take_array();
         let value = self.finish_call(response)?;
-        self.slowest_getter = self.slowest_getter.max(started.elapsed());
+        self.getters.record_duration(started.elapsed());
 
         let spec = &self.tags[tag].1;
         if received.is_some() || (spec.array.is_some() && value.kind.is_some()) {
@@ -108,30 +110,23 @@ impl PythonDriver {
     /// Closes the connection once every polled getter keeps raising, so that broken sensors do not
     /// block a working one.
     fn on_getter_refused(&mut self, tag: usize, error: DriverError) -> DriverError {
-        self.failed_getters.record_return(tag);
-        let count = self.refusing_getters.entry(tag).or_default();
-        *count = count.saturating_add(1);
-
         let polled = self.polled_getters();
-        let do_all_refuse = polled.contains(&tag)
-            && polled
-                .iter()
-                .all(|tag| self.refusing_getters.contains_key(tag));
-        if !do_all_refuse || self.refusing_getters.values().sum::<usize>() < super::ERRORS_MAX {
+        let do_all_refuse = self.getters.record_refusal(tag, &polled);
+        if !do_all_refuse {
             return error;
         }
 
-        self.refusing_getters.clear();
         self.close();
         // The bus backs off only if the device did not respond.
         DriverError::unreachable(error.to_string())
     }
 
     fn polled_getters(&self) -> Vec<usize> {
+        let getters = &self.process.class.read;
         let is_polled = |tag: &usize| {
             let (name, spec) = &self.tags[*tag];
             let has_getter = spec.source != PUSHED_SOURCE
-                && self.class.read.iter().any(|getter| getter == name.as_str());
+                && getters.iter().any(|getter| getter == name.as_str());
             has_getter
                 && spec.access.is_readable()
                 && !spec.on_request
@@ -142,8 +137,7 @@ impl PythonDriver {
 
     fn may_be_shifted(&self) -> bool {
         self.python.link != PythonLink::None
-            && (self.timeouts.load(Ordering::Relaxed) > 0
-                || self.port.as_ref().is_some_and(|port| port.may_be_shifted))
+            && (self.connection.timeouts() > 0 || self.process.may_be_shifted())
     }
 
     /// Ensures that no response is outstanding. `wanted` is the tag that will be read next.
@@ -153,13 +147,14 @@ impl PythonDriver {
         }
 
         let (has_responded, can_discard) = self.probe_getters(wanted).await?;
-        let timeouts = self.timeouts.load(Ordering::Relaxed);
+        let timeouts = self.connection.timeouts();
         // Instruments on one line do not respond in order, so this instrument's response says
         // nothing about a late one of another.
-        let is_order_unknown = self.is_shared && timeouts > 0;
+        let is_order_unknown = self.connection.is_shared && timeouts > 0;
         let usual = SETTLE_MIN
             + self
-                .slowest_getter
+                .getters
+                .slowest()
                 .saturating_mul(timeouts.saturating_add(1));
         sleep(if is_order_unknown {
             self.device.timeout
@@ -179,8 +174,8 @@ impl PythonDriver {
             }
         }
 
-        self.timeouts.store(0, Ordering::Relaxed);
-        self.set_may_be_shifted(false);
+        self.connection.set_timeouts(0);
+        self.process.set_may_be_shifted(false);
         Ok(())
     }
 
@@ -194,7 +189,7 @@ impl PythonDriver {
         getters.sort_by_key(|tag| {
             (
                 self.tags[*tag].1.on_request,
-                self.failed_getters.failed_at(*tag),
+                self.getters.failed.failed_at(*tag),
                 Some(*tag) != wanted,
             )
         });
@@ -203,16 +198,16 @@ impl PythonDriver {
         let mut has_responded = false;
         for tag in getters {
             let is_last_resort =
-                self.failed_getters.failed_at(tag).is_some() || self.tags[tag].1.on_request;
+                self.getters.failed.failed_at(tag).is_some() || self.tags[tag].1.on_request;
             if Instant::now() >= until || (has_responded && is_last_resort) {
                 break;
             }
 
-            self.set_may_be_shifted(false);
+            self.process.set_may_be_shifted(false);
             let is_answered = self.probe_getter(tag).await;
-            let can_discard = !self.set_may_be_shifted(true);
+            let can_discard = !self.process.set_may_be_shifted(true);
             if is_answered? {
-                self.failed_getters.record_response();
+                self.getters.failed.record_response();
                 has_responded = true;
                 if can_discard {
                     return Ok((true, true));
@@ -225,36 +220,30 @@ impl PythonDriver {
 
     async fn probe_getter(&mut self, tag: usize) -> Result<bool, DriverError> {
         let name = self.tags[tag].0.to_string();
-        let errors = self.errors;
-        let message = if self.class.is_guarded {
+        let errors = self.connection.errors;
+        let message = if self.process.class.is_guarded {
             ToDriverKind::Probe(name.clone())
         } else {
             ToDriverKind::Read(name.clone())
         };
 
         let response = self.request(&name, message, self.device.timeout).await;
-        drop(self.port.as_mut().and_then(|port| port.array.take()));
+        drop(self.process.take_array());
 
         match self.finish_call(response) {
             Err(error) if !error.device_responded() => {
-                self.failed_getters
+                self.getters
+                    .failed
                     .record_failure(tag, &error, Instant::now());
                 Err(error)
             }
             result => {
                 // A getter that returns a stored value must not keep a broken connection open.
-                self.errors = errors;
-                self.failed_getters.record_return(tag);
-                Ok(self.class.is_guarded
+                self.connection.errors = errors;
+                self.getters.failed.record_return(tag);
+                Ok(self.process.class.is_guarded
                     && result.is_ok_and(|value| value.kind == Some(pb::value::Kind::Boolean(true))))
             }
         }
-    }
-
-    /// Returns the previous value.
-    pub(super) fn set_may_be_shifted(&mut self, may_be_shifted: bool) -> bool {
-        self.port
-            .as_mut()
-            .is_some_and(|port| std::mem::replace(&mut port.may_be_shifted, may_be_shifted))
     }
 }

@@ -10,6 +10,7 @@
 //! A response that may be outstanding passes to the next device with the turn, so that device
 //! resynchronizes the link before it reads.
 
+use super::connection::Connection;
 use super::{PUSHED_SOURCE, PythonDriver};
 use crate::bus::{BusOptions, BusSpec, UnchangedDevices};
 use crate::clock::SystemClock;
@@ -22,7 +23,7 @@ use crate::send_permit::SendPermit;
 use futures::future::select_all;
 use labkeeper_model::site::PythonLink;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -52,10 +53,11 @@ impl PythonBus {
     ) -> Self {
         let is_shared = spec.devices.len() > 1;
         let interrupter = Arc::<Notify>::default();
-        let member = |device| PythonDriver {
-            is_shared,
-            interrupter: Arc::clone(&interrupter),
-            ..PythonDriver::new(device, link.clone(), options.clone(), Arc::clone(timeouts))
+        let member = |device| {
+            let timeouts = Arc::clone(timeouts);
+            let interrupter = Arc::clone(&interrupter);
+            let connection = Connection::new(link.clone(), is_shared, timeouts, interrupter);
+            PythonDriver::new(device, connection, options.clone())
         };
         let members = spec.devices.iter().map(member).collect();
 
@@ -78,15 +80,12 @@ impl PythonBus {
         self.end_dropped_handshake();
         if device != self.current {
             let previous = &mut self.members[self.current];
-            let stream = previous.stream.take();
-            let may_be_shifted = previous
-                .port
-                .as_ref()
-                .is_some_and(|port| port.may_be_shifted);
+            let stream = previous.connection.stream.take();
+            let may_be_shifted = previous.process.may_be_shifted();
 
             let next = &mut self.members[device];
-            next.stream = stream;
-            if let Some(port) = &mut next.port {
+            next.connection.stream = stream;
+            if let Some(port) = &mut next.process.port {
                 port.may_be_shifted |= may_be_shifted;
                 port.discard_input();
             }
@@ -102,7 +101,7 @@ impl PythonBus {
             let member = &mut self.members[device];
             member.end_process();
             member.close();
-            member.timeouts.fetch_add(1, Ordering::Relaxed);
+            member.connection.count_timeout();
         }
     }
 
@@ -114,18 +113,22 @@ impl PythonBus {
         }
 
         for member in &mut self.members {
-            if let Some(fault) = member.fault.take() {
+            if let Some(fault) = member.take_fault() {
                 tracing::warn!(
                     device = member.path,
                     fault,
                     "a driver on a shared link has failed, and will be restarted"
                 );
                 // Its last query may be unanswered.
-                member.timeouts.fetch_add(1, Ordering::Relaxed);
+                member.connection.count_timeout();
             }
         }
 
-        if self.members.iter().all(|member| !member.is_open) {
+        if self
+            .members
+            .iter()
+            .all(|member| !member.connection.is_open())
+        {
             self.close();
         }
     }
@@ -133,7 +136,7 @@ impl PythonBus {
     /// Gives the link to a member that must be open.
     fn open_member(&mut self, device: usize) -> Result<&mut PythonDriver, DriverError> {
         let member = self.take_turn(device);
-        if member.is_shared && !member.is_open {
+        if member.connection.is_shared && !member.connection.is_open() {
             Err(DriverError::not_connected())
         } else {
             Ok(member)
@@ -196,7 +199,7 @@ impl Driver for PythonBus {
         let member = &mut self.members[self.current];
         if member.python.link == PythonLink::Tcp {
             (member.options.lease_check)().map_err(DriverError::unreachable)?;
-            member.stream = Some(member.link.open().await?);
+            member.connection.stream = Some(member.connection.link.open().await?);
         }
 
         self.is_linked = true;
@@ -206,7 +209,7 @@ impl Driver for PythonBus {
     fn is_connected(&self) -> bool {
         let member = &self.members[self.current];
         if self.is_shared() {
-            self.is_linked && (member.stream.is_some() || member.python.link != PythonLink::Tcp)
+            self.is_linked && member.has_transport()
         } else {
             member.is_connected()
         }
@@ -231,7 +234,7 @@ impl Driver for PythonBus {
     }
 
     fn needs_handshake(&self, device: usize) -> bool {
-        self.is_shared() && !self.members[device].is_open
+        self.is_shared() && !self.members[device].connection.is_open()
     }
 
     async fn read(
@@ -253,7 +256,7 @@ impl Driver for PythonBus {
             return None;
         }
 
-        member.port.as_ref()?.unfinished_setter.clone()
+        member.process.port.as_ref()?.unfinished_setter.clone()
     }
 
     async fn write(
@@ -281,7 +284,7 @@ impl Driver for PythonBus {
                 .members
                 .iter_mut()
                 .enumerate()
-                .filter(|(_, member)| member.port.is_some())
+                .filter(|(_, member)| member.process.is_running())
                 .collect();
             if running.is_empty() {
                 return std::future::pending().await;
@@ -348,7 +351,7 @@ impl Driver for PythonBus {
     }
 
     fn interrupter(&self) -> Option<Arc<Notify>> {
-        Some(Arc::clone(&self.members[0].interrupter))
+        Some(Arc::clone(&self.members[0].connection.interrupter))
     }
 
     fn take_fault(&mut self) -> Option<String> {
@@ -367,8 +370,8 @@ impl Driver for PythonBus {
         let Some((&first_old, &first)) = unchanged.first_key_value() else {
             return Ok(());
         };
-        let timeouts = old.take_turn(first_old).timeouts.load(Ordering::Relaxed);
-        self.members[0].timeouts.store(timeouts, Ordering::Relaxed);
+        let timeouts = old.take_turn(first_old).connection.timeouts();
+        self.members[0].connection.set_timeouts(timeouts);
         self.current = first;
         self.is_linked = old.is_connected();
 
@@ -377,11 +380,9 @@ impl Driver for PythonBus {
             let unused = &mut old.members[from];
             std::mem::swap(kept, unused);
             // These parts belong to the bus.
-            kept.is_shared = unused.is_shared;
+            kept.connection.join_bus_of(&unused.connection);
             kept.options = unused.options.clone();
             kept.permissions.options = unused.options.clone();
-            kept.timeouts = Arc::clone(&unused.timeouts);
-            kept.interrupter = Arc::clone(&unused.interrupter);
         }
 
         Ok(())
@@ -389,7 +390,7 @@ impl Driver for PythonBus {
 
     async fn shut_down(&mut self, permit: &Arc<SendPermit>) {
         self.shut_down_members(permit, |_| true).await;
-        if let Some(stream) = &mut self.members[self.current].stream {
+        if let Some(stream) = &mut self.members[self.current].connection.stream {
             crate::socket::shut_down(stream).await;
         }
     }
@@ -397,8 +398,7 @@ impl Driver for PythonBus {
     fn close(&mut self) {
         self.is_linked = false;
         for member in &mut self.members {
-            member.is_open = false;
-            member.stream = None;
+            member.connection.close_link();
         }
     }
 }
