@@ -247,17 +247,59 @@ fn parse_batches(
     site: &SiteSpec,
     node: &(NodeId, String),
 ) -> Result<Batches, ApiError> {
-    let hold_ms = i64::try_from(request.hold_ms)
-        .ok()
-        .filter(|hold| *hold > 0)
-        .unwrap_or(DEFAULT_HOLD_MS);
-    let cause = match (request.actor.as_str(), request.source.as_str()) {
-        ("", "") => "imported".to_owned(),
-        (actor, "") => format!("imported by {actor}"),
-        ("", source) => format!("imported from {source}"),
-        (actor, source) => format!("imported by {actor} from {source}"),
-    };
+    let count = count_samples(&request)?;
+    let options = ImportOptions::of(&request)?;
 
+    let mut batches = Batches::new();
+    // Usually all samples belong to one segment, so the first batch gets the whole capacity.
+    let mut buffer = Some(Vec::with_capacity(count));
+    let mut numbers: BTreeMap<String, u32> = BTreeMap::new();
+    for message in request.tags {
+        let series = Series::parse(&message.tag)
+            .map_err(|error| invalid_series(&message.tag, &error.to_string()))?;
+        check_name(site, &series, request.undeclared)?;
+
+        let segment = series.tag.segment();
+        let (batch, rollups) = batches.entry(segment.to_owned()).or_insert_with(|| {
+            let samples = buffer.take().unwrap_or_default();
+            (options.new_batch(segment, node, samples), vec![])
+        });
+
+        let next = u32::try_from(batch.tags.len()).unwrap_or(u32::MAX);
+        let number = *numbers.entry(message.tag.clone()).or_insert(next);
+        // Restored history keeps the unit and the type under which it was recorded.
+        let spec = site
+            .tag(&series.tag)
+            .map(|(_, tag)| tag)
+            .filter(|_| options.coverage.is_none());
+        let header = tag_header(spec, &series, number, &message)?;
+        add_header(batch, header, &message)?;
+
+        if options.is_hourly {
+            rollups.extend(hourly_rollups(&message)?);
+        } else if message.interval_ms > 0 {
+            return Err(invalid_series(
+                &message.tag,
+                "contains interval means, not samples",
+            ));
+        }
+
+        let first_new_sample = batch.samples.len();
+        append_samples(
+            &mut batch.samples,
+            spec.map(|tag| tag.value_type),
+            number,
+            &message,
+            options.now_ms,
+        )?;
+        options.check_covered(&batch.samples[first_new_sample..], &message.tag)?;
+    }
+
+    Ok(batches)
+}
+
+/// Returns the number of samples in a message, or fails if there are too many.
+fn count_samples(request: &v1::IngestHistoryRequest) -> Result<usize, ApiError> {
     let count = request
         .tags
         .iter()
@@ -269,115 +311,122 @@ fn parse_batches(
             format!("more than {SAMPLES_MAX} samples in one message; send several"),
         ));
     }
+    Ok(count)
+}
 
-    let now_ms = clock::now().as_millis();
-    let coverage = request
-        .coverage
-        .as_ref()
-        .filter(|_| !request.tags.is_empty());
-    let coverage = coverage
-        .map(|wire| Coverage::parse(wire, now_ms + AHEAD_MS_MAX))
-        .transpose()
-        .map_err(|error| invalid_series("coverage", &error))?;
-    let is_hourly = coverage.is_some()
-        && request
-            .tags
-            .iter()
-            .all(|tag| tag.interval_ms == HOUR_MS.unsigned_abs());
+/// What applies to all series of a message.
+struct ImportOptions {
+    hold_ms: i64,
+    cause: String,
+    /// The period and the gaps, if the message restores history.
+    coverage: Option<Coverage>,
+    /// Whether the rows are hourly rollups.
+    is_hourly: bool,
+    now_ms: i64,
+}
 
-    let mut batches = Batches::new();
-    // Usually all samples belong to one segment, so the first batch gets the whole capacity.
-    let mut buffer = Some(Vec::with_capacity(count));
-    let mut numbers: BTreeMap<String, u32> = BTreeMap::new();
-    for message in request.tags {
-        let series = Series::parse(&message.tag)
-            .map_err(|error| invalid_series(&message.tag, &error.to_string()))?;
-        let path = &series.tag;
-
-        let batch = || {
-            (
-                ImportBatch {
-                    segment: path.segment().to_owned(),
-                    node: node.clone(),
-                    cause: cause.clone(),
-                    tags: vec![],
-                    samples: buffer.take().unwrap_or_default(),
-                    hold_ms,
-                    tag_holds_ms: BTreeMap::new(),
-                    coverage: coverage.clone(),
-                },
-                vec![],
-            )
+impl ImportOptions {
+    fn of(request: &v1::IngestHistoryRequest) -> Result<Self, ApiError> {
+        let hold_ms = i64::try_from(request.hold_ms)
+            .ok()
+            .filter(|hold| *hold > 0)
+            .unwrap_or(DEFAULT_HOLD_MS);
+        let cause = match (request.actor.as_str(), request.source.as_str()) {
+            ("", "") => "imported".to_owned(),
+            (actor, "") => format!("imported by {actor}"),
+            ("", source) => format!("imported from {source}"),
+            (actor, source) => format!("imported by {actor} from {source}"),
         };
-        let (batch, rollups) = batches
-            .entry(path.segment().to_owned())
-            .or_insert_with(batch);
 
-        let next = u32::try_from(batch.tags.len()).unwrap_or(u32::MAX);
-        let number = *numbers.entry(message.tag.clone()).or_insert(next);
-        // Restored history keeps the unit and the type under which it was recorded.
-        let spec = site
-            .tag(path)
-            .map(|(_, tag)| tag)
-            .filter(|_| coverage.is_none());
-        check_name(site, &series, request.undeclared)?;
-        let header = tag_header(spec, &series, number, &message)?;
+        let now_ms = clock::now().as_millis();
+        let coverage = request
+            .coverage
+            .as_ref()
+            .filter(|_| !request.tags.is_empty());
+        let coverage = coverage
+            .map(|wire| Coverage::parse(wire, now_ms + AHEAD_MS_MAX))
+            .transpose()
+            .map_err(|error| invalid_series("coverage", &error))?;
+        let is_hourly = coverage.is_some()
+            && request
+                .tags
+                .iter()
+                .all(|tag| tag.interval_ms == HOUR_MS.unsigned_abs());
 
-        match batch.tags.get(number as usize) {
-            // The samples of one tag may be split over several entries.
-            Some(existing) if *existing == header => {}
-            Some(existing) => {
-                return Err(invalid_series(
-                    &message.tag,
-                    &format!(
-                        "appears twice, with units {:?} and {:?}",
-                        existing.unit, header.unit
-                    ),
-                ));
-            }
-            None => batch.tags.push(header),
-        }
-
-        if message.hold_ms > 0 {
-            let hold_ms = i64::try_from(message.hold_ms).unwrap_or(i64::MAX);
-            batch.tag_holds_ms.insert(number, hold_ms);
-        }
-
-        let first_new_sample = batch.samples.len();
-        if is_hourly {
-            rollups.extend(hourly_rollups(&message)?);
-        } else if message.interval_ms > 0 {
-            return Err(invalid_series(
-                &message.tag,
-                "contains interval means, not samples",
-            ));
-        }
-
-        append_samples(
-            &mut batch.samples,
-            spec.map(|tag| tag.value_type),
-            number,
-            &message,
+        Ok(Self {
+            hold_ms,
+            cause,
+            coverage,
+            is_hourly,
             now_ms,
-        )?;
+        })
+    }
 
-        let is_outside = |sample: &&TagSample| {
-            coverage
-                .as_ref()
-                .is_some_and(|coverage| !coverage.period.contains(&sample.time_ms))
+    fn new_batch(
+        &self,
+        segment: &str,
+        node: &(NodeId, String),
+        samples: Vec<TagSample>,
+    ) -> ImportBatch {
+        ImportBatch {
+            segment: segment.to_owned(),
+            node: node.clone(),
+            cause: self.cause.clone(),
+            tags: vec![],
+            samples,
+            hold_ms: self.hold_ms,
+            tag_holds_ms: BTreeMap::new(),
+            coverage: self.coverage.clone(),
+        }
+    }
+
+    /// Rejects a sample outside the period of restored history.
+    fn check_covered(&self, samples: &[TagSample], tag: &str) -> Result<(), ApiError> {
+        let Some(coverage) = &self.coverage else {
+            return Ok(());
         };
-        if let Some(sample) = batch.samples[first_new_sample..].iter().find(is_outside) {
+
+        let is_outside = |sample: &&TagSample| !coverage.period.contains(&sample.time_ms);
+        if let Some(sample) = samples.iter().find(is_outside) {
             return Err(invalid_series(
-                &message.tag,
+                tag,
                 &format!(
                     "has a row at {} ms since 1970, which is outside `coverage`",
                     sample.time_ms
                 ),
             ));
         }
+        Ok(())
+    }
+}
+
+/// Adds a series to its batch, with its own hold time if it has one.
+fn add_header(
+    batch: &mut ImportBatch,
+    header: TagHeader,
+    message: &v1::TagHistory,
+) -> Result<(), ApiError> {
+    let number = header.number;
+    match batch.tags.get(number as usize) {
+        // The samples of one tag may be split over several entries.
+        Some(existing) if *existing == header => {}
+        Some(existing) => {
+            return Err(invalid_series(
+                &message.tag,
+                &format!(
+                    "appears twice, with units {:?} and {:?}",
+                    existing.unit, header.unit
+                ),
+            ));
+        }
+        None => batch.tags.push(header),
     }
 
-    Ok(batches)
+    if message.hold_ms > 0 {
+        let hold_ms = i64::try_from(message.hold_ms).unwrap_or(i64::MAX);
+        batch.tag_holds_ms.insert(number, hold_ms);
+    }
+    Ok(())
 }
 
 fn invalid_series(tag: &str, reason: &str) -> ApiError {

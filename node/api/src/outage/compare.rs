@@ -5,7 +5,7 @@ use labkeeper_field::telemetry::setpoint_loss::VerifiedSetpoint;
 use labkeeper_field::{capabilities, may_have_been_made_safe};
 use labkeeper_machine::outage::Work;
 use labkeeper_machine::restores::RestoreRow;
-use labkeeper_machine::{Machine, Ramp, RampState, ReconcileOutcome};
+use labkeeper_machine::{Machine, Ramp, RampState, ReconcileOutcome, Setpoint};
 use labkeeper_model::site::{DeviceSpec, TagSpec};
 use labkeeper_model::{
     CommandId, CommandState, Name, Quality, Sample, TagPath, Timestamp, UncertainReason, Value,
@@ -123,6 +123,7 @@ fn equal_row_difference(
     })
 }
 
+/// Compares a tag with the running ramp of `command`, or else with its setpoint.
 fn difference(
     machine: &Machine,
     tag: &TagPath,
@@ -135,22 +136,37 @@ fn difference(
         .tag(tag)
         .filter(|(device, _)| !capabilities(device).is_program)?;
     let setpoint = machine.setpoint(tag)?;
-    let usable = |tag: &TagPath| usable_sample(samples, tag);
-    let show = |value: &Value| with_unit(value, spec);
-    let differs = |expected: String, actual: Option<String>| {
-        Some(Difference {
-            tag: tag.clone(),
-            expected,
-            actual,
-        })
+    let output = Output {
+        machine,
+        tag,
+        device,
+        spec,
+        readback: readback(tag, device, spec).unwrap_or_else(|| tag.clone()),
+        samples,
     };
 
-    let readback = readback(tag, device, spec).unwrap_or_else(|| tag.clone());
+    match machine.ramp(tag) {
+        Some(ramp) if Some(ramp.command) == command && ramp.state == RampState::Ramping => {
+            output.ramp_difference(ramp, since)
+        }
+        _ => output.setpoint_difference(setpoint, command),
+    }
+}
 
-    if let Some(ramp) = machine
-        .ramp(tag)
-        .filter(|ramp| Some(ramp.command) == command && ramp.state == RampState::Ramping)
-    {
+/// A tag that work has written, with the samples that show its state.
+struct Output<'a> {
+    machine: &'a Machine,
+    tag: &'a TagPath,
+    device: &'a DeviceSpec,
+    spec: &'a TagSpec,
+    /// The tag itself, unless another one verifies it.
+    readback: TagPath,
+    samples: &'a Samples,
+}
+
+impl Output<'_> {
+    fn ramp_difference(&self, ramp: &Ramp, since: Timestamp) -> Option<Difference> {
+        let machine = self.machine;
         // A ramp to the safe value continues from any reading.
         if machine
             .command(&ramp.command)
@@ -161,91 +177,108 @@ fn difference(
 
         let expected = format!(
             "on its way from {} to {}",
-            show(&ramp.start.as_ref()?.0),
-            show(&ramp.target)
+            self.show(&ramp.start.as_ref()?.0),
+            self.show(&ramp.target)
         );
-        let position = usable(if spec.access.is_readable() {
-            tag
+        let is_readable = self.spec.access.is_readable();
+        let position_tag = if is_readable {
+            self.tag
         } else {
-            &readback
-        })
-        .and_then(|sample| sample.value);
-        let Some(position) = position else {
-            return differs(expected, None);
+            &self.readback
+        };
+        let Some(position) = self.usable_value(position_tag) else {
+            return Some(self.difference(expected, None));
         };
 
-        if may_have_been_made_safe(machine, tag, since, &|read| {
-            usable(read).and_then(|sample| sample.value)
-        }) {
-            return differs(
-                expected,
-                Some(format!("at its safe value {}", show(&position))),
-            );
+        if may_have_been_made_safe(machine, self.tag, since, &|read| self.usable_value(read)) {
+            let actual = format!("at its safe value {}", self.show(&position));
+            return Some(self.difference(expected, Some(actual)));
         }
 
-        let name = Name::new(tag.tag()).ok()?;
+        // A separate readback can lag by any amount, so it does not show where the ramp was.
+        if !is_readable {
+            return None;
+        }
+
+        let tolerance = self.ramp_tolerance(ramp, &position)?;
+        let step_interval = self.device.ramp_step_interval(self.spec, &ramp.target);
+        let interval = self.device.poll.max(step_interval);
+        let is_lost = has_left_ramp(ramp, position.as_f64()?, tolerance, since, interval)?;
+        is_lost.then(|| self.difference(expected, Some(self.show(&position))))
+    }
+
+    /// Returns how far a reading may be from a ramp. An integer can be off by one of its steps.
+    fn ramp_tolerance(&self, ramp: &Ramp, position: &Value) -> Option<f64> {
+        let spec = self.spec;
+        let name = Name::new(self.tag.tag()).ok()?;
         let tolerance = spec
             .verification(&name, &ramp.target)?
             .tolerance
-            .max(spec.verification(&name, &position)?.tolerance);
+            .max(spec.verification(&name, position)?.tolerance);
         let step = if spec.value_type.is_integer() {
             spec.scale.abs()
         } else {
             0.0
         };
-
-        // A separate readback can lag by any amount, so it does not show where the ramp was.
-        let is_lost = spec.access.is_readable()
-            && has_left_ramp(
-                ramp,
-                position.as_f64()?,
-                tolerance.max(step),
-                since,
-                device
-                    .poll
-                    .max(device.ramp_step_interval(spec, &ramp.target)),
-            )?;
-        return if is_lost {
-            differs(expected, Some(show(&position)))
-        } else {
-            None
-        };
+        Some(tolerance.max(step))
     }
 
-    // Such a tag is declared to change by itself, so it would pause the work at every failover.
-    if !spec.setpoint_alarm {
-        return None;
-    }
+    fn setpoint_difference(
+        &self,
+        setpoint: &Setpoint,
+        command: Option<CommandId>,
+    ) -> Option<Difference> {
+        // Such a tag is declared to change by itself, so it would pause the work at every failover.
+        if !self.spec.setpoint_alarm {
+            return None;
+        }
 
-    // A failed attempt to set the value again must not hide its loss. The work itself knows the
-    // outcome of its own command.
-    let has_failed = matches!(
-        setpoint.state,
-        CommandState::Failed
-            | CommandState::VerifyFailed
-            | CommandState::Expired
-            | CommandState::Unknown
-    );
-    if has_failed && Some(setpoint.command_id) != command {
-        return differs(
-            show(&setpoint.value),
-            Some(format!("unconfirmed ({})", setpoint.state)),
+        // A failed attempt to set the value again must not hide its loss. The work itself knows the
+        // outcome of its own command.
+        let has_failed = matches!(
+            setpoint.state,
+            CommandState::Failed
+                | CommandState::VerifyFailed
+                | CommandState::Expired
+                | CommandState::Unknown
         );
+        if has_failed && Some(setpoint.command_id) != command {
+            let actual = format!("unconfirmed ({})", setpoint.state);
+            return Some(self.difference(self.show(&setpoint.value), Some(actual)));
+        }
+
+        let usable = |tag: &TagPath| usable_sample(self.samples, tag);
+        let verified = VerifiedSetpoint::of(self.machine, self.tag)?;
+        if usable(&self.readback).is_none() {
+            return Some(self.difference(self.show(&setpoint.value), None));
+        }
+
+        // A tag that is ramped to its safe value still reads as its setpoint at first.
+        let is_made_safe = self
+            .machine
+            .drift(self.tag)
+            .is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }));
+        let loss = verified
+            .loss(usable)
+            .or_else(|| verified.loss(|_| None).filter(|_| is_made_safe))?;
+        Some(self.difference(self.show(&setpoint.value), Some(self.show(&loss.actual))))
     }
 
-    let verified = VerifiedSetpoint::of(machine, tag)?;
-    if usable(&readback).is_none() {
-        return differs(show(&setpoint.value), None);
+    fn usable_value(&self, tag: &TagPath) -> Option<Value> {
+        usable_sample(self.samples, tag)?.value
     }
 
-    // A tag that is ramped to its safe value still reads as its setpoint at first.
-    let is_made_safe = machine
-        .drift(tag)
-        .is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }));
-    let loss = verified
-        .loss(usable)
-        .or_else(|| verified.loss(|_| None).filter(|_| is_made_safe))?;
-    differs(show(&setpoint.value), Some(show(&loss.actual)))
+    fn show(&self, value: &Value) -> String {
+        with_unit(value, self.spec)
+    }
+
+    fn difference(&self, expected: String, actual: Option<String>) -> Difference {
+        Difference {
+            tag: self.tag.clone(),
+            expected,
+            actual,
+        }
+    }
 }
 
 /// Returns whether a device is outside the range of a ramp, or back at its start. The steps of a
@@ -272,7 +305,7 @@ fn has_left_ramp(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use labkeeper_machine::{Dump, Setpoint};
+    use labkeeper_machine::Dump;
     use labkeeper_model::Revision;
     use labkeeper_model::site::{Access, SegmentSpec, SiteSpec, ValueType};
     use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Starts, lists and cancels restores. The state machine runs them (ADR 0045).
 
-use super::lab::{ReadFrom, is_equal, lab_values};
+use super::lab::{LabValue, ReadFrom, is_equal, lab_values};
 use super::programs::{CONTROL_REASON, is_control_tag};
 use super::{label, load, row_from_wire, try_catch_up};
 use crate::commit::{Proposals, commit_and_wait};
@@ -16,10 +16,11 @@ use labkeeper_host::clock;
 use labkeeper_machine::outage::Work;
 use labkeeper_machine::restores::{RESTORE_ROWS_MAX, Restore, RestoreRequest, RestoreRow};
 use labkeeper_machine::{FeatureLevel, Machine, Operation, RampState, RequestOrigin};
-use labkeeper_model::{CommandId, ErrorCode, Name, TagPath};
+use labkeeper_model::site::SiteSpec;
+use labkeeper_model::{CommandId, ErrorCode, Name, Revision, TagPath, Value};
 use labkeeper_proto::v1;
 use prost::Message as _;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -48,22 +49,7 @@ pub async fn start(
     } else {
         Some(request::id(&request.undo)?)
     };
-
-    if request.rows.len() > RESTORE_ROWS_MAX {
-        return Err(ApiError::new(
-            ErrorCode::TooLarge,
-            format!(
-                "too many rows: {} (limit {RESTORE_ROWS_MAX})",
-                request.rows.len()
-            ),
-        ));
-    }
-
-    let mut rows = request
-        .rows
-        .into_iter()
-        .map(row_from_wire)
-        .collect::<Result<Vec<PresetRow>, ApiError>>()?;
+    let rows = parse_rows(request.rows)?;
 
     try_catch_up(cluster).await?;
     if cluster.read(Machine::feature_level) < FeatureLevel::Three {
@@ -74,13 +60,7 @@ pub async fn start(
     }
 
     let site = cluster.read(|machine| machine.site().clone());
-    if !rows.is_empty() && rows.iter().all(|row| is_control_tag(&site, &row.tag)) {
-        return Err(ApiError::new(
-            ErrorCode::BadRequest,
-            format!("no row can be written, because {CONTROL_REASON}"),
-        ));
-    }
-    rows.retain(|row| !is_control_tag(&site, &row.tag));
+    let rows = without_control_tags(&site, rows)?;
 
     let mut paths: BTreeSet<TagPath> = rows.iter().map(|row| row.tag.clone()).collect();
     // Clients omit the rows that are equal. The restore still relies on them.
@@ -97,64 +77,14 @@ pub async fn start(
     }
 
     let lab = lab_values(&services.tags, paths, ReadFrom::Devices).await;
-    let mut restore = RestoreRequest {
+    let restore = RestoreRequest {
         id,
         preset,
         undoes,
         deadline: clock::now().saturating_add(START_DEADLINE),
-        rows: Vec::new(),
-        equal_rows: Vec::new(),
+        rows: rows_to_write(&site, &lab, rows),
+        equal_rows: equal_rows(&site, &lab, omitted),
     };
-
-    for PresetRow {
-        tag,
-        value,
-        unit,
-        wait,
-    } in omitted
-    {
-        let Some(((_, spec), known)) = site.tag(&tag).zip(lab.get(&tag)) else {
-            continue;
-        };
-        if !known.is_in_progress
-            && known
-                .reading
-                .as_ref()
-                .is_some_and(|reading| is_equal(&tag, spec, &value, reading))
-        {
-            restore.equal_rows.push(RestoreRow {
-                tag,
-                value,
-                unit,
-                wait,
-                before: None,
-                revision: known.revision,
-            });
-        }
-    }
-
-    for PresetRow {
-        tag,
-        value,
-        unit,
-        wait,
-    } in rows
-    {
-        let known = lab.get(&tag).cloned().unwrap_or_default();
-        let before = site
-            .tag(&tag)
-            .and_then(|(_, spec)| known.current(&tag, spec))
-            .or(known.setpoint.as_ref())
-            .cloned();
-        restore.rows.push(RestoreRow {
-            tag,
-            value,
-            unit,
-            wait,
-            before,
-            revision: known.revision,
-        });
-    }
 
     commit_and_wait(
         cluster,
@@ -165,6 +95,85 @@ pub async fn start(
     Ok(v1::StartRestoreResponse {
         restore: read(cluster, &id),
     })
+}
+
+fn parse_rows(rows: Vec<v1::PresetRow>) -> Result<Vec<PresetRow>, ApiError> {
+    if rows.len() > RESTORE_ROWS_MAX {
+        return Err(ApiError::new(
+            ErrorCode::TooLarge,
+            format!("too many rows: {} (limit {RESTORE_ROWS_MAX})", rows.len()),
+        ));
+    }
+
+    rows.into_iter().map(row_from_wire).collect()
+}
+
+/// Removes the rows of the tags that control programs. Fails if that removes all rows.
+fn without_control_tags(
+    site: &SiteSpec,
+    mut rows: Vec<PresetRow>,
+) -> Result<Vec<PresetRow>, ApiError> {
+    if !rows.is_empty() && rows.iter().all(|row| is_control_tag(site, &row.tag)) {
+        return Err(ApiError::new(
+            ErrorCode::BadRequest,
+            format!("no row can be written, because {CONTROL_REASON}"),
+        ));
+    }
+
+    rows.retain(|row| !is_control_tag(site, &row.tag));
+    Ok(rows)
+}
+
+/// Adds to each row the value that an undo would restore.
+fn rows_to_write(
+    site: &SiteSpec,
+    lab: &BTreeMap<TagPath, LabValue>,
+    rows: Vec<PresetRow>,
+) -> Vec<RestoreRow> {
+    let mut to_write = Vec::new();
+    for row in rows {
+        let known = lab.get(&row.tag).cloned().unwrap_or_default();
+        let before = site
+            .tag(&row.tag)
+            .and_then(|(_, spec)| known.current(&row.tag, spec))
+            .or(known.setpoint.as_ref())
+            .cloned();
+        to_write.push(restore_row(row, before, known.revision));
+    }
+    to_write
+}
+
+/// Returns those of the omitted rows whose tags are at rest, and read as the row's value.
+fn equal_rows(
+    site: &SiteSpec,
+    lab: &BTreeMap<TagPath, LabValue>,
+    omitted: Vec<PresetRow>,
+) -> Vec<RestoreRow> {
+    let mut equal = Vec::new();
+    for row in omitted {
+        let Some(((_, spec), known)) = site.tag(&row.tag).zip(lab.get(&row.tag)) else {
+            continue;
+        };
+
+        if !known.is_in_progress
+            && let Some(reading) = &known.reading
+            && is_equal(&row.tag, spec, &row.value, reading)
+        {
+            equal.push(restore_row(row, None, known.revision));
+        }
+    }
+    equal
+}
+
+fn restore_row(row: PresetRow, before: Option<Value>, revision: Revision) -> RestoreRow {
+    RestoreRow {
+        tag: row.tag,
+        value: row.value,
+        unit: row.unit,
+        wait: row.wait,
+        before,
+        revision,
+    }
 }
 
 /// Returns the values that the tags of a restore had before it.

@@ -21,6 +21,8 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::Service;
 
+type ResponseFuture<E> = BoxFuture<'static, Result<Response<Body>, E>>;
+
 #[derive(Clone)]
 pub(super) struct AuthService<S> {
     pub(super) auth: Arc<Authenticator>,
@@ -38,7 +40,7 @@ where
 {
     type Response = Response<Body>;
     type Error = S::Error;
-    type Future = BoxFuture<'static, Result<Response<Body>, S::Error>>;
+    type Future = ResponseFuture<S::Error>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         self.services.poll_ready(cx)
@@ -57,14 +59,7 @@ where
 
         let path = request.uri().path();
         let call = Call::at(path);
-        let default_policy = || {
-            if path.starts_with("/grpc.health.v1.Health/") {
-                CallPolicy::HEALTH
-            } else {
-                CallPolicy::REFLECTION
-            }
-        };
-        let mut policy = call.map_or_else(default_policy, rpc::policy);
+        let mut policy = policy_of(call, path);
 
         let is_peer_call = policy.requirement == AccessRequirement::Node;
         if is_peer_call {
@@ -76,27 +71,10 @@ where
                 return refuse(status);
             }
 
-            // Node-to-node calls skip the authenticator, so that heartbeats never wait for the
-            // state lock. Calls that unauthenticated clients may also make get the usual limits.
-            let is_from_member = matches!(connection.arrival.transport, Transport::Member(_));
-            let is_open_to_clients = matches!(
-                call,
-                Some(Call::Admit | Call::FetchKeys | Call::GetNodeState | Call::CompareSites)
-            );
-            if is_from_member || !is_open_to_clients {
+            if skips_authenticator(call, &connection) {
                 connection.disable_idle_timeout();
                 connection.arrival.exempt_from_limit();
-                if call == Some(Call::ReadOwned) {
-                    // A client chooses the size of this call, so it runs on the clients' threads.
-                    let response: Self::Future = Box::pin(self.services.call(request));
-                    return Box::pin(offload(
-                        self.clients.clone(),
-                        ActiveRequest::default(),
-                        false,
-                        response,
-                    ));
-                }
-                return Box::pin(self.services.call(request));
+                return self.serve_peer(call, request);
             }
 
             policy = CallPolicy {
@@ -124,45 +102,93 @@ where
 
         // Move the service that `poll_ready` reported as ready into the call, and keep the clone.
         let clone = self.clone();
-        let Self {
-            auth,
-            clients,
-            mut services,
-        } = std::mem::replace(self, clone);
-
-        let respond = async move {
-            let credentials = auth.read_credentials(connection, request.headers());
-            let authorized = match auth.authorize_call(credentials, policy).await {
-                Ok(authorized) => authorized,
-                Err(error) => return Ok(Status::from(error).into_http()),
-            };
-
-            if let Some(bytes_max) = authorized.request_bytes_max() {
-                request = request.map(|body| limit_body(body, bytes_max));
-            }
-            let mut response = authorized.caller.scope(services.call(request)).await?;
-
-            // The Python client computes deadlines from this header, which would otherwise show
-            // this host's clock.
-            if let Some(date) = site_date() {
-                response.headers_mut().append(DATE, date);
-            }
-
-            Ok(if is_streaming {
-                response
-                    .map(|body| Body::new(ReauthorizingBody::new(body, authorized, error_trailers)))
-            } else {
-                response
-            })
-        };
+        let ready = std::mem::replace(self, clone);
+        let respond = ready.authorize_and_serve(request, connection, policy, is_streaming);
 
         match active {
-            Some(active) => Box::pin(offload(clients, active, is_streaming, respond)),
+            Some(active) => Box::pin(offload(self.clients.clone(), active, is_streaming, respond)),
             // Nodes without certificates use these calls to check each other's state. The calls are
             // small, and must not wait behind client calls.
             None => Box::pin(respond),
         }
     }
+}
+
+impl<S> AuthService<S>
+where
+    S: Service<Request<Body>, Response = Response<Body>, Error: Send + 'static, Future: Send>
+        + Clone
+        + Send
+        + 'static,
+{
+    /// Serves another node's call without a further check.
+    fn serve_peer(
+        &mut self,
+        call: Option<Call>,
+        request: Request<Body>,
+    ) -> ResponseFuture<S::Error> {
+        let response: ResponseFuture<S::Error> = Box::pin(self.services.call(request));
+        if call != Some(Call::ReadOwned) {
+            return response;
+        }
+
+        // A client chooses the size of this call, so it runs on the clients' threads.
+        let clients = self.clients.clone();
+        Box::pin(offload(clients, ActiveRequest::default(), false, response))
+    }
+
+    /// Serves a call in the name of its caller. A stream is authorized again while it runs.
+    async fn authorize_and_serve(
+        mut self,
+        mut request: Request<Body>,
+        connection: ConnectionState,
+        policy: CallPolicy,
+        is_streaming: bool,
+    ) -> Result<Response<Body>, S::Error> {
+        let credentials = self.auth.read_credentials(connection, request.headers());
+        let authorized = match self.auth.authorize_call(credentials, policy).await {
+            Ok(authorized) => authorized,
+            Err(error) => return Ok(Status::from(error).into_http()),
+        };
+
+        if let Some(bytes_max) = authorized.request_bytes_max() {
+            request = request.map(|body| limit_body(body, bytes_max));
+        }
+        let mut response = authorized.caller.scope(self.services.call(request)).await?;
+
+        // The Python client computes deadlines from this header, which would otherwise show
+        // this host's clock.
+        if let Some(date) = site_date() {
+            response.headers_mut().append(DATE, date);
+        }
+
+        Ok(if is_streaming {
+            response.map(|body| Body::new(ReauthorizingBody::new(body, authorized, error_trailers)))
+        } else {
+            response
+        })
+    }
+}
+
+/// Returns the access rules of a request. The paths outside the table of calls belong to the health
+/// and reflection services.
+fn policy_of(call: Option<Call>, path: &str) -> CallPolicy {
+    match call {
+        Some(call) => rpc::policy(call),
+        None if path.starts_with("/grpc.health.v1.Health/") => CallPolicy::HEALTH,
+        None => CallPolicy::REFLECTION,
+    }
+}
+
+/// Node-to-node calls skip the authenticator, so that heartbeats never wait for the state lock.
+/// Calls that unauthenticated clients may also make get the usual limits.
+fn skips_authenticator(call: Option<Call>, connection: &ConnectionState) -> bool {
+    let is_from_member = matches!(connection.arrival.transport, Transport::Member(_));
+    let is_open_to_clients = matches!(
+        call,
+        Some(Call::Admit | Call::FetchKeys | Call::GetNodeState | Call::CompareSites)
+    );
+    is_from_member || !is_open_to_clients
 }
 
 /// Returns the site's time as an HTTP date. Each thread formats it once a second.
