@@ -40,6 +40,8 @@ impl BusLoop {
 
         // The caller gave up while the write was queued, or while the bus was connecting.
         if job.reply.is_closed() {
+            let device = &self.devices[job.request.device].name;
+            tracing::debug!(%device, tag = %job.tag, "dropping a write, because its caller has given up");
             return;
         }
 
@@ -405,6 +407,7 @@ impl BusLoop {
 
         match outcome {
             Ok(()) => {
+                tracing::debug!(device = %self.devices[device].name, epoch = epoch.0, "claimed a device's fence");
                 self.devices[device].is_fence_claimed = true;
                 self.shared.milestones.mark_reached(
                     &self.devices[device].name,

@@ -132,6 +132,10 @@ impl PriorityLane {
         loop {
             self.interrupt.notified().await;
             if self.has_write() && self.writing.try_lock().is_ok() {
+                tracing::debug!(
+                    restarts_bus = interrupter.is_none(),
+                    "interrupting a request, because it blocks a priority write"
+                );
                 let Some(interrupter) = &interrupter else {
                     return;
                 };
@@ -262,11 +266,16 @@ impl BusLoop {
         let started = now();
         self.is_serving_priority_job = true;
         let mut ready = self.prepare(device).await;
-        if ready.is_err()
+        if let Err(error) = &ready
             && is_write
             && self.driver.can_write_unconfirmed(device)
             && shared.may_connect().is_ok()
         {
+            tracing::debug!(
+                device = %self.devices[device].name,
+                %error,
+                "attempting a priority write, although the device is not ready"
+            );
             ready = Ok(());
         }
 

@@ -59,8 +59,11 @@ impl Proposals {
     /// Fails if too many requests are pending, or if this node has stopped following the log or has
     /// no quorum.
     pub(super) fn admit(&self) -> Result<ProposalSlot<'_>, ApiError> {
-        refuse_if_blocked(self)?;
+        refuse_if_blocked(self).inspect_err(|error| {
+            tracing::debug!(code = %error.code, "refusing a request, because this node does not follow the log");
+        })?;
         if self.lacks_quorum() {
+            tracing::debug!("refusing a request, because this node reaches no quorum");
             let message = "this node reaches no quorum and no leader, so it has not accepted the request; use another node";
             return Err(ApiError::new(ErrorCode::NoLeader, message));
         }
@@ -74,6 +77,10 @@ impl Proposals {
     /// Fails if too many requests are pending.
     pub(super) fn admit_even_if_blocked(&self) -> Result<ProposalSlot<'_>, ApiError> {
         let limit_error = |_| {
+            tracing::debug!(
+                limit = PENDING_MAX,
+                "refusing a request, because too many are pending"
+            );
             ApiError::new(
                 ErrorCode::Overloaded,
                 format!("too many pending commands at this node (limit {PENDING_MAX})"),
@@ -211,11 +218,14 @@ pub(super) async fn commit_and_wait(
     let index = commit(proposals, command).await?;
 
     let until = Instant::now() + COMMIT_TIMEOUT;
-    let _ = timeout_at(
-        until,
-        proposals.applied().wait_for(|applied| *applied >= index),
-    )
-    .await;
+    let mut applied = proposals.applied();
+    let caught_up = applied.wait_for(|applied| *applied >= index);
+    if timeout_at(until, caught_up).await.is_err() {
+        tracing::debug!(
+            index,
+            "responding before this node has applied the entry, because it lags"
+        );
+    }
 
     Ok(index)
 }

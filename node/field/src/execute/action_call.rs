@@ -139,6 +139,7 @@ impl Runner {
             };
         };
 
+        tracing::debug!(tag = %self.record.tag, reason = ?end, "running the cleanup of an action");
         let cleanup_error = match self.send_step_with_retry(value, ActionStep::Stop).await {
             Ok(ActionReply::Returned(..) | ActionReply::Yielded(_)) => return end,
             Ok(ActionReply::Interrupted(reason)) => reason,

@@ -13,6 +13,7 @@ use labkeeper_model::site::ActionSpec;
 use labkeeper_model::{CommandState, Epoch, Name, Value};
 use labkeeper_ownership::action::{ActionJob, CallEnd, Next, uncounted_before};
 use labkeeper_ownership::job::Event;
+use std::mem::discriminant;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -42,11 +43,24 @@ impl Runner {
         let now = self.now_for(&mut action);
         let mut next = action.start(now);
         let mut may_be_sent = self.record.state() == CommandState::Dispatched;
+        let mut logged = None;
 
         loop {
+            // A step is repeated up to ten times a second, so only a new kind of step is logged.
+            let kind = discriminant(&next);
+            if logged.replace(kind) != Some(kind) {
+                tracing::debug!(tag = %self.record.tag, step = ?next, may_be_sent, "an action takes its next step");
+            }
+
             let is_finished = next == Next::End;
             // The loop runs once more, so that the failure of an unsent action is still reported.
             if !is_finished && !self.should_continue() {
+                tracing::debug!(
+                    tag = %self.record.tag,
+                    is_device_stopping = self.must_end(),
+                    may_be_sent,
+                    "this node stops executing an action"
+                );
                 action.handle_withdrawn(clock::now());
                 next = Next::End;
                 continue;

@@ -70,7 +70,12 @@ impl Execution {
             Self::Demand(link) => setpoint::run(runner, *link).await,
             Self::Action(action_run) => {
                 // An action waits before its intent is committed.
-                while action_must_wait(runner).await {
+                let mut logged = None;
+                while let Some(reason) = reason_to_wait(runner).await {
+                    if logged.replace(reason) != Some(reason) {
+                        tracing::debug!(tag = %runner.record.tag, reason, "an action waits");
+                    }
+
                     // A safe value ends an action that waits for a verdict, and does not pass it.
                     if !runner.awaits_verdict() {
                         runner.allow_passing();
@@ -83,15 +88,22 @@ impl Execution {
     }
 }
 
-/// Returns whether an action waits after an outage, or for the verdict of an interlock. It does not
-/// wait beyond its deadline, after which its job ends it without sending it.
-async fn action_must_wait(runner: &Runner) -> bool {
+/// Returns why an action must wait. It does not wait beyond its deadline, after which its job ends
+/// it without sending it.
+async fn reason_to_wait(runner: &Runner) -> Option<&'static str> {
     if !runner.should_continue() || clock::now() >= runner.deadline() {
-        return false;
+        return None;
     }
 
-    let check = runner.check_restarts().await;
-    matches!(check, RestartCheck::MustWait(_)) || runner.is_suspended() || runner.awaits_verdict()
+    if matches!(runner.check_restarts().await, RestartCheck::MustWait(_)) {
+        Some("a device may have restarted")
+    } else if runner.is_suspended() {
+        Some("its work is suspended after an outage")
+    } else if runner.awaits_verdict() {
+        Some("an interlock has no verdict")
+    } else {
+        None
+    }
 }
 
 fn action_run(

@@ -36,8 +36,14 @@ impl Runner {
     /// Makes this command passable until its job ends, if it is an action.
     pub(super) fn allow_passing(&self) {
         if self.record.kind == CommandKind::Action && !self.is_stop {
-            let mut actions = self.passable.0.lock();
-            actions.insert(self.record.id, self.device.clone());
+            let previous = self
+                .passable
+                .0
+                .lock()
+                .insert(self.record.id, self.device.clone());
+            if previous.is_none() {
+                tracing::debug!(tag = %self.record.tag, "safe values may pass an action that can take long");
+            }
         }
     }
 

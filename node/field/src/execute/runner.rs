@@ -296,7 +296,8 @@ impl Runner {
                 Err(WriteError::NotSent(reason))
                     if !matches!(reason, NotSentReason::Driver(_)) && must_repeat() =>
                 {
-                    is_first = false
+                    tracing::debug!(device = %self.device, "checking a device again, because its connection is new");
+                    is_first = false;
                 }
                 outcome => return outcome.map_err(WriteFailure::Bus),
             }

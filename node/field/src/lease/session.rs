@@ -181,7 +181,12 @@ impl SessionTask {
                     self.propose_renewal(session, seq);
                     self.lease.align_next_renewal(now, clock::now());
                 }
-                LeaseAction::GoSafe => self.context.lease_handle.warn_of_expiry(),
+                LeaseAction::GoSafe => {
+                    self.context.lease_handle.warn_of_expiry();
+                    tracing::debug!(
+                        "the lease has no renewal and is about to end: requesting safe values"
+                    );
+                }
                 LeaseAction::Fence { reason: why } => {
                     tracing::warn!(
                         why,
@@ -214,6 +219,12 @@ impl SessionTask {
                         session = session.0,
                         "opened a session: this node may control devices"
                     );
+                } else {
+                    tracing::debug!(
+                        session = session.0,
+                        took = ?now.saturating_since(sent),
+                        "an opened session gives no lease, because its response is too late"
+                    );
                 }
             }
             SessionResponse::NotOpened { sent } => self.lease.handle_open_failed(sent, now),
@@ -221,7 +232,10 @@ impl SessionTask {
                 self.lease.handle_committed(entry);
                 self.lease.handle_renewed(seq, now);
             }
-            SessionResponse::Fenced { seq } => self.lease.handle_renewal_rejected(seq, now),
+            SessionResponse::Fenced { seq } => {
+                tracing::debug!(seq, "a renewal was rejected, because its session has ended");
+                self.lease.handle_renewal_rejected(seq, now);
+            }
         }
     }
 

@@ -79,6 +79,11 @@ async fn write_and_report(segment: Arc<Segment>, outputs: Vec<LeaseLoss>) {
     sleep_until(lease_end).await;
     let remaining = segment.context.lease_handle.remaining_of(segment.session);
     let was_renewed = !remaining.is_zero();
+    tracing::debug!(
+        was_renewed,
+        outputs = writes.len(),
+        "checked whether a late renewal has followed the safe values"
+    );
     if was_renewed {
         report_drift(&segment, &writes);
     }

@@ -12,6 +12,7 @@
 
 pub(crate) mod alarm;
 mod controllers;
+mod decision_log;
 mod facts;
 pub(crate) mod lease_loss;
 mod link;
@@ -23,6 +24,7 @@ pub use controllers::Controllers;
 pub(crate) use link::{Link, output_spec};
 
 use crate::execute::runner::sleep_unless_zero;
+use decision_log::DecisionLog;
 use labkeeper_ownership::output::{Facts, Operation, Report, Response};
 
 /// The origin of a demand.
@@ -46,20 +48,24 @@ pub(crate) trait Source: Send {
 /// Performs a demand's requests. Returns `true` if the controller has ended it, and `false` if its
 /// source has.
 pub(crate) async fn drive(source: &mut impl Source) -> bool {
+    let mut log = DecisionLog::default();
     let mut response = Response::Waited;
     loop {
         let facts = source.facts();
         let (request, reports) = source.link().demand.next(response, &facts);
+        log.decision(source.link().spec.path(), &facts, &request.operation);
 
         let stands = source.report(reports, &request.operation).await;
         if request.operation == Operation::End {
             return true;
         }
         if !stands {
+            tracing::debug!(tag = %source.link().spec.path(), "a demand's source has withdrawn it");
             return false;
         }
 
         sleep_unless_zero(request.delay).await;
         response = source.perform(request.operation).await;
+        log.response(source.link().spec.path(), &response);
     }
 }

@@ -88,6 +88,13 @@ impl Policy {
         };
 
         let link = Link::open(segment, spec, demand)?;
+        tracing::debug!(
+            %tag,
+            is_safe_value,
+            is_behind_command = revision.is_none(),
+            "applying a takeover policy"
+        );
+
         Some(Self {
             _job: segment.register_job(&link.device),
             link,
@@ -207,6 +214,11 @@ impl Policy {
             _ => false,
         };
         if has_failed {
+            tracing::debug!(
+                tag = %self.link.spec.path(),
+                state = %current.state,
+                "a takeover's safe value continues, because the newer setpoint has failed"
+            );
             self.revision = Some(current.revision);
             return NewerSetpoint::None;
         }

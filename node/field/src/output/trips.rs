@@ -85,8 +85,15 @@ impl Trips {
             if wanted.contains(tag) {
                 return true;
             }
-            !output.demand.is_delivered()
-                && cluster.read(|machine| output.is_still_owed(machine, tag))
+
+            let is_delivered = output.demand.is_delivered();
+            let is_owed =
+                !is_delivered && cluster.read(|machine| output.is_still_owed(machine, tag));
+            if !is_owed {
+                let interlock = &output.interlock;
+                tracing::debug!(%tag, %interlock, is_delivered, "a forcing ends after its trip");
+            }
+            is_owed
         });
 
         // This node sees a defeat expire before the replicated state does.

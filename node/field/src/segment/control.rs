@@ -150,6 +150,17 @@ fn good_value(segment: &Segment, tag: &TagPath) -> Option<Value> {
     input.value.filter(|_| input.quality == Quality::Good)
 }
 
+fn log_decisions(decisions: &[(TagPath, Decision)]) {
+    if !tracing::enabled!(tracing::Level::DEBUG) {
+        return;
+    }
+
+    for (tag, decision) in decisions {
+        let writes = decision.write.is_some();
+        tracing::debug!(%tag, outcome = ?decision.outcome, writes, "reconciled a setpoint with its device");
+    }
+}
+
 struct Control {
     segment: Arc<Segment>,
     /// The log index that was applied when this task started. Commands up to this index are
@@ -268,6 +279,7 @@ impl Control {
 
         for device in self.takeover.handle_progress(devices, progress, now) {
             let decisions = self.reconcile(device);
+            log_decisions(&decisions);
             for policy in Policy::behind_commands(&segment, device, &decisions) {
                 self.policies.spawn(policy.run().in_current_span());
             }
@@ -312,6 +324,7 @@ impl Control {
                 continue;
             }
 
+            tracing::debug!(tag = %output.tag, "inherited commands may not undo an earlier owner's safe value");
             let applied = self.inherited_until;
             let code = ErrorCode::WriteFailed;
             let reason = "the tag went to its safe value before the takeover, after the command was accepted".to_owned();
@@ -337,6 +350,7 @@ impl Control {
                         .cluster
                         .read(|machine| machine.has_reassert_limit(tag))
                 {
+                    tracing::debug!(%tag, "holding a setpoint, because the clock cannot show the length of the outage");
                     *decision = Decision {
                         outcome: ReconcileOutcome::Held { actual },
                         write: None,
@@ -488,6 +502,9 @@ impl Control {
 
             let job = Box::pin(async move {
                 runner.log_start(is_inherited);
+                if is_overdue {
+                    tracing::debug!(tag = %runner.record.tag, "a command skips its turn, because its deadline has passed");
+                }
                 execution.run(&runner).await;
             });
             let running = self.jobs.spawn(in_command_span(record.id, job));

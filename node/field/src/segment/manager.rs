@@ -211,6 +211,12 @@ impl SegmentManager {
                     let is_planned = assignments.contains_key(&segment)
                         && running.map(|running| running.segment.session) == session;
                     if !is_planned {
+                        tracing::debug!(
+                            segment,
+                            session = session.map(|session| session.0),
+                            is_granted = assignments.contains_key(&segment),
+                            "disconnecting a segment at once, because its grant or its session has ended"
+                        );
                         self.disconnect(&segment).await?;
                         continue;
                     }
@@ -502,7 +508,16 @@ impl SegmentManager {
         let due_at = self
             .release_due_at
             .entry((segment.clone(), epoch))
-            .or_insert(Instant::now() + delay);
+            .or_insert_with(|| {
+                tracing::debug!(
+                    segment,
+                    epoch = epoch.0,
+                    is_settled,
+                    ?delay,
+                    "releasing a segment to its successor"
+                );
+                Instant::now() + delay
+            });
         if *due_at <= Instant::now() {
             *due_at = Instant::now() + RELEASE_RETRY_DELAY;
             self.propose(LogCommand::ReleaseSegment {

@@ -134,6 +134,13 @@ impl RunningSegment {
             } else {
                 None
             };
+            tracing::debug!(
+                segment = old.name,
+                keeps_connection = replacement.is_some(),
+                address,
+                "ending a bus after an edit"
+            );
+
             let end = match replacement {
                 Some((replacement, _)) => timeout(STOP_TIME_MAX, bus.replace_with(replacement))
                     .map(|kept| kept.ok().flatten())
@@ -219,6 +226,7 @@ impl RunningSegment {
             return;
         }
         self.phase = Phase::Stopping;
+        tracing::debug!(segment = self.segment.name, "stopping a segment in order");
 
         let segment = Arc::clone(&self.segment);
         let was_edited = !self.closing.is_empty();
@@ -234,6 +242,14 @@ impl RunningSegment {
 
             let have_jobs_finished = !finished.contains(&false);
             let has_written = written.contains(&true);
+            tracing::debug!(
+                segment = segment.name,
+                was_edited,
+                have_jobs_finished,
+                has_written,
+                "a segment has stopped; its release waits if a write may still take effect"
+            );
+
             Ok(Ended::Segment {
                 is_settled: !was_edited && have_jobs_finished && !has_written,
             })
