@@ -37,12 +37,13 @@
 
 use crate::Moment;
 use crate::job::{BUSY_RETRY_DELAY, Event, is_still_waiting};
+use crate::report::Reports;
 use labkeeper_machine::Assignment;
 use labkeeper_machine::log_command::CommandReport;
 use labkeeper_machine::state::TagCommand;
 use labkeeper_model::site::Verify;
 use labkeeper_model::{
-    CommandId, CommandState, Epoch, ErrorCode, Message, Quality, Sample, Timestamp, Value, msg,
+    CommandState, Epoch, ErrorCode, Message, Quality, Sample, Timestamp, Value, msg,
 };
 use std::time::Duration;
 
@@ -124,8 +125,6 @@ struct Observation {
 /// The state machine of one action.
 #[derive(Debug)]
 pub struct ActionJob {
-    id: CommandId,
-    epoch: Epoch,
     wanted: Value,
     deadline: Timestamp,
     deadline_extension: Duration,
@@ -136,7 +135,7 @@ pub struct ActionJob {
     /// Whether this owner has reported its intent.
     has_reported_intent: bool,
     last_error: String,
-    reports: Vec<CommandReport>,
+    reports: Reports,
 }
 
 impl crate::job::Timed for ActionJob {
@@ -174,11 +173,8 @@ impl ActionJob {
             _ => Phase::InDoubt,
         };
 
-        let id = record.id;
         let deadline = record.deadline;
         Self {
-            id,
-            epoch,
             wanted,
             deadline,
             deadline_extension: Duration::ZERO,
@@ -188,7 +184,7 @@ impl ActionJob {
             observation: None,
             has_reported_intent: false,
             last_error: String::new(),
-            reports: vec![],
+            reports: Reports::new(record.id, epoch),
         }
     }
 
@@ -253,7 +249,7 @@ impl ActionJob {
                 self.handle_not_sent(error, BUSY_RETRY_DELAY, now)
             }
             (Phase::Writing, Event::Refused(code, error)) => {
-                self.end(CommandState::Failed, now, Some((code, error)))
+                self.fail(CommandState::Failed, now, code, error)
             }
             (Phase::Writing, Event::MayHaveReached(error)) => self.enter_doubt(now, error),
             // A counter must not turn this into a success.
@@ -276,26 +272,26 @@ impl ActionJob {
                 }
                 next
             }
-            CallEnd::Stopped(user) => self.end(
+            CallEnd::Stopped(user) => self.fail(
                 CommandState::Cancelled,
                 now,
-                Some((
-                    ErrorCode::Cancelled,
-                    format!("stopped by {user} after it had started"),
-                )),
+                ErrorCode::Cancelled,
+                format!("stopped by {user} after it had started"),
             ),
             CallEnd::Deadlocked(cycle) => {
-                let error = (ErrorCode::OutcomeUnknown, msg!(action_deadlocked, cycle));
-                self.report(CommandState::Unknown, now, Some(error));
-                Next::End
+                let message = msg!(action_deadlocked, cycle);
+                self.fail(
+                    CommandState::Unknown,
+                    now,
+                    ErrorCode::OutcomeUnknown,
+                    message,
+                )
             }
-            CallEnd::Interrupted(reason) => self.end(
+            CallEnd::Interrupted(reason) => self.fail(
                 CommandState::Unknown,
                 now,
-                Some((
-                    ErrorCode::OutcomeUnknown,
-                    format!("it started, and will not be repeated; {reason}"),
-                )),
+                ErrorCode::OutcomeUnknown,
+                format!("it started, and will not be repeated; {reason}"),
             ),
         }
     }
@@ -309,17 +305,13 @@ impl ActionJob {
             let message =
                 "not executed: the device was reconfigured or handed over before anything was sent"
                     .to_owned();
-            let _ = self.end(
-                CommandState::Failed,
-                now,
-                Some((ErrorCode::WriteFailed, message)),
-            );
+            let _ = self.fail(CommandState::Failed, now, ErrorCode::WriteFailed, message);
         }
     }
 
     /// Removes and returns the pending reports, in order.
     pub fn take_reports(&mut self) -> Vec<CommandReport> {
-        std::mem::take(&mut self.reports)
+        self.reports.take()
     }
 
     fn report_intent(&mut self) -> Next {
@@ -367,7 +359,7 @@ impl ActionJob {
     }
 
     fn handle_written(&mut self, at: Timestamp) -> Next {
-        self.report(CommandState::Written, at, None);
+        self.reports.add(CommandState::Written, at);
         if self.settings.verification.is_none() {
             return Next::End;
         }
@@ -388,11 +380,7 @@ impl ActionJob {
         // The intent is committed, and a dispatched command cannot expire. So the action fails.
         let message =
             format!("not executed: the device did not accept it before the deadline: {error}");
-        self.end(
-            CommandState::Failed,
-            now,
-            Some((ErrorCode::WriteFailed, message)),
-        )
+        self.fail(CommandState::Failed, now, ErrorCode::WriteFailed, message)
     }
 
     /// Handles a write that may have reached the device. It is never sent again. The counter
@@ -429,11 +417,7 @@ impl ActionJob {
                     "not executed: the device's counter is still {count} ({})",
                     self.last_error
                 );
-                self.end(
-                    CommandState::Failed,
-                    now,
-                    Some((ErrorCode::WriteFailed, message)),
-                )
+                self.fail(CommandState::Failed, now, ErrorCode::WriteFailed, message)
             }
             // The counter has counted all earlier actions, and exactly one more.
             Ok(count) if increase(&count) == Some(uncounted + 1.0) => self.handle_written(now),
@@ -473,7 +457,8 @@ impl ActionJob {
             .map_or(0.0, |verify| verify.tolerance);
         let actual = match good_value(reading) {
             Ok(value) if value.within(&self.wanted, tolerance) => {
-                return self.end(CommandState::Verified, now, None);
+                self.reports.add(CommandState::Verified, now);
+                return Next::End;
             }
             Ok(value) => value.to_string(),
             Err(error) => error,
@@ -486,12 +471,12 @@ impl ActionJob {
         }
 
         let message = msg!(readback_differs, "", self.wanted, actual);
-        self.report(
+        self.fail(
             CommandState::VerifyFailed,
             now,
-            Some((ErrorCode::VerifyFailed, message)),
-        );
-        Next::End
+            ErrorCode::VerifyFailed,
+            message,
+        )
     }
 
     fn verify_pause(&self) -> Duration {
@@ -518,11 +503,7 @@ impl ActionJob {
         let message =
             format!("not executed: the deadline passed before it could be started{cause}");
 
-        self.end(
-            CommandState::Expired,
-            now,
-            Some((ErrorCode::Expired, message)),
-        )
+        self.fail(CommandState::Expired, now, ErrorCode::Expired, message)
     }
 
     fn end_as_unknown(&mut self, now: Timestamp, reason: &str) -> Next {
@@ -530,40 +511,24 @@ impl ActionJob {
             "it may have been executed, at most once; {reason} ({})",
             self.last_error
         );
-        self.end(
+        self.fail(
             CommandState::Unknown,
             now,
-            Some((ErrorCode::OutcomeUnknown, message)),
+            ErrorCode::OutcomeUnknown,
+            message,
         )
     }
 
-    fn end(
+    /// Ends the job in a state that has an error.
+    fn fail(
         &mut self,
         state: CommandState,
         time: Timestamp,
-        error: Option<(ErrorCode, String)>,
+        code: ErrorCode,
+        message: impl Into<Message>,
     ) -> Next {
-        let error = error.map(|(code, text)| (code, text.into()));
-        self.report(state, time, error);
+        self.reports.add_failure(state, time, code, message.into());
         Next::End
-    }
-
-    fn report(
-        &mut self,
-        state: CommandState,
-        time: Timestamp,
-        error: Option<(ErrorCode, Message)>,
-    ) {
-        self.reports.push(CommandReport {
-            id: self.id,
-            epoch: self.epoch,
-            state,
-            time,
-            error,
-            probe_before: None,
-            output: String::new(),
-            assignments: vec![],
-        });
     }
 }
 

@@ -28,12 +28,13 @@
 //! ([`crate::action`]), and so do ramps ([`crate::ramp_job`]).
 
 use crate::arrival::{Arrival, Motion, START_DELAY_MAX};
+use crate::report::Reports;
 use labkeeper_machine::log_command::CommandReport;
 use labkeeper_machine::state::TagCommand;
 use labkeeper_model::site::{TagSpec, Verify};
 use labkeeper_model::{
-    CommandId, CommandState, Epoch, ErrorCode, Message, Quality, Sample, Timestamp,
-    UncertainReason, Value, msg,
+    CommandState, Epoch, ErrorCode, Message, Quality, Sample, Timestamp, UncertainReason, Value,
+    msg,
 };
 use std::time::Duration;
 
@@ -116,8 +117,6 @@ enum Phase {
 /// The state machine of one setpoint command.
 #[derive(Debug)]
 pub struct SetpointJob {
-    id: CommandId,
-    epoch: Epoch,
     wanted: Value,
     verification: Option<Verify>,
     /// Whether a good readback of a confirmed write is the value that the device will keep.
@@ -138,7 +137,7 @@ pub struct SetpointJob {
     /// How many times the value is known to have been sent.
     sent: u32,
     last_error: String,
-    reports: Vec<CommandReport>,
+    reports: Reports,
 }
 
 /// A job whose timers use the site time.
@@ -183,8 +182,6 @@ impl SetpointJob {
         let reads_first = may_be_written && verification.is_some();
 
         Self {
-            id: record.id,
-            epoch,
             wanted,
             is_own_readback: verification
                 .as_ref()
@@ -206,7 +203,7 @@ impl SetpointJob {
             // more.
             sent: u32::from(is_dispatched),
             last_error: String::new(),
-            reports: vec![],
+            reports: Reports::new(record.id, epoch),
         }
     }
 
@@ -283,7 +280,7 @@ impl SetpointJob {
                 self.last_error = error;
                 self.write_or_give_up(now, BUSY_RETRY_DELAY)
             }
-            Event::Refused(code, error) => self.end(CommandState::Failed, now, Some((code, error))),
+            Event::Refused(code, error) => self.fail(CommandState::Failed, now, code, error),
             // The device may have acted in both cases, so the readback decides whether to send
             // again.
             Event::MayHaveReached(error) | Event::Faulted(error) => {
@@ -307,7 +304,7 @@ impl SetpointJob {
 
     /// Removes and returns the pending reports, in order.
     pub fn take_reports(&mut self) -> Vec<CommandReport> {
-        std::mem::take(&mut self.reports)
+        self.reports.take()
     }
 
     fn handle_reading(&mut self, reading: Result<Sample, String>, now: Timestamp) -> Next {
@@ -317,7 +314,8 @@ impl SetpointJob {
                 Some(value) if value.within(&self.wanted, tolerance) => {
                     // A matching value is not enough while the device may still be moving.
                     if self.objection().is_none() {
-                        return self.end(CommandState::Verified, sample.time, None);
+                        self.reports.add(CommandState::Verified, sample.time);
+                        return Next::End;
                     }
                     value.to_string()
                 }
@@ -366,7 +364,7 @@ impl SetpointJob {
 
     fn handle_written(&mut self, at: Timestamp) -> Next {
         self.mark_sent(at);
-        self.report(CommandState::Written, at, None);
+        self.reports.add(CommandState::Written, at);
         self.was_written = true;
 
         if self.verification.is_some() {
@@ -396,7 +394,7 @@ impl SetpointJob {
         self.sent += 1;
         if !self.is_dispatched {
             self.is_dispatched = true;
-            self.report(CommandState::Dispatched, at, None);
+            self.reports.add(CommandState::Dispatched, at);
         }
     }
 
@@ -446,12 +444,12 @@ impl SetpointJob {
             .unwrap_or_default();
         let message = msg!(readback_differs, cause, self.wanted, actual);
 
-        self.report(
+        self.fail(
             CommandState::VerifyFailed,
             now,
-            Some((ErrorCode::VerifyFailed, message)),
-        );
-        Next::End
+            ErrorCode::VerifyFailed,
+            message,
+        )
     }
 
     fn has_deadline_passed(&self, now: Timestamp) -> bool {
@@ -488,48 +486,28 @@ impl SetpointJob {
                 "the device may have accepted {}, but the write is unconfirmed{cause}",
                 self.wanted
             );
-            return self.end(
+            return self.fail(
                 CommandState::Unknown,
                 now,
-                Some((ErrorCode::OutcomeUnknown, message)),
+                ErrorCode::OutcomeUnknown,
+                message,
             );
         }
 
         let message = format!("the deadline passed before the device could be reached{cause}");
-        self.end(
-            CommandState::Expired,
-            now,
-            Some((ErrorCode::Expired, message)),
-        )
+        self.fail(CommandState::Expired, now, ErrorCode::Expired, message)
     }
 
-    fn end(
+    /// Ends the job in a state that has an error.
+    fn fail(
         &mut self,
         state: CommandState,
         time: Timestamp,
-        error: Option<(ErrorCode, String)>,
+        code: ErrorCode,
+        message: impl Into<Message>,
     ) -> Next {
-        let error = error.map(|(code, text)| (code, text.into()));
-        self.report(state, time, error);
+        self.reports.add_failure(state, time, code, message.into());
         Next::End
-    }
-
-    fn report(
-        &mut self,
-        state: CommandState,
-        time: Timestamp,
-        error: Option<(ErrorCode, Message)>,
-    ) {
-        self.reports.push(CommandReport {
-            id: self.id,
-            epoch: self.epoch,
-            state,
-            time,
-            error,
-            probe_before: None,
-            output: String::new(),
-            assignments: vec![],
-        });
     }
 }
 

@@ -1,5 +1,5 @@
 use super::*;
-use labkeeper_model::{BadReason, Name, Revision, TagPath};
+use labkeeper_model::{BadReason, CommandId, Name, Revision, TagPath};
 
 const DEADLINE: Timestamp = Timestamp::from_millis(10_000);
 

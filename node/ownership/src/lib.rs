@@ -46,6 +46,7 @@ pub mod ramp_job;
 pub mod reach;
 pub mod read_only;
 pub mod reconcile;
+pub mod report;
 pub mod safe_check;
 pub mod safe_write;
 pub mod switch_off;

@@ -23,6 +23,7 @@
 use crate::Moment;
 use crate::job::{BUSY_RETRY_DELAY, Event, WRITES_MAX};
 use crate::ramp::{Ramp, RampControl, RampProfile, as_value};
+use crate::report::state_report;
 use labkeeper_machine::log_command::CommandReport;
 use labkeeper_machine::state::TagCommand;
 use labkeeper_model::{
@@ -418,17 +419,9 @@ impl RampJob {
         time: Timestamp,
         error: Option<(ErrorCode, String)>,
     ) {
-        let id = self.id;
-        let epoch = self.plan.epoch;
         self.reports.push(RampReport::Command(CommandReport {
-            id,
-            epoch,
-            state,
-            time,
             error: error.map(|(code, text)| (code, text.into())),
-            probe_before: None,
-            output: String::new(),
-            assignments: vec![],
+            ..state_report(self.id, self.plan.epoch, state, time)
         }));
     }
 }

@@ -24,6 +24,7 @@ use labkeeper_host::clock;
 use labkeeper_machine::{ACTION_JSON_BYTES_MAX, CommandReport, FeatureLevel, Machine};
 use labkeeper_model::{CommandState, Value};
 use labkeeper_ownership::action::{ActionJob, CallEnd, Next};
+use labkeeper_ownership::report::state_report;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -253,14 +254,8 @@ impl Runner {
 
         if !output.is_empty() {
             let report = CommandReport {
-                id,
-                epoch,
-                state: CommandState::Dispatched,
-                time: clock::now(),
-                error: None,
-                probe_before: None,
                 output,
-                assignments: vec![],
+                ..state_report(id, epoch, CommandState::Dispatched, clock::now())
             };
             // The queue is closed only while the node is stopping, which also ends this task.
             let _ = self.report(report).await;

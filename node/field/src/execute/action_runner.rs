@@ -13,6 +13,7 @@ use labkeeper_model::site::ActionSpec;
 use labkeeper_model::{CommandState, Epoch, Name, Value};
 use labkeeper_ownership::action::{ActionJob, CallEnd, Next, uncounted_before};
 use labkeeper_ownership::job::Event;
+use labkeeper_ownership::report::state_report;
 use std::mem::discriminant;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -171,16 +172,9 @@ impl Runner {
     async fn commit_intent(&self, probe_before: Option<Value>) -> bool {
         let id = self.record.id;
         let epoch = self.segment.epoch;
-        let time = clock::now();
         let intent = CommandReport {
-            id,
-            epoch,
-            state: CommandState::Dispatched,
-            time,
-            error: None,
             probe_before,
-            output: String::new(),
-            assignments: vec![],
+            ..state_report(id, epoch, CommandState::Dispatched, clock::now())
         };
 
         if !self.report(intent).await {
