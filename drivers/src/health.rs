@@ -12,6 +12,7 @@
 //!
 //! The caller passes in the time and the random numbers.
 
+use labkeeper_model::backoff::Backoff;
 use std::time::{Duration, Instant};
 
 /// The number of consecutive failures after which a device is offline. With the default timeout of
@@ -114,8 +115,8 @@ impl Health {
 /// 10 s. `jitter` scales it to between 50% and 100%, so that devices that failed together do not
 /// retry together.
 pub fn backoff(failures: u32, jitter: f64) -> Duration {
-    let doublings = failures.saturating_sub(1).min(16);
-    let base = BACKOFF_MIN.saturating_mul(1 << doublings).min(BACKOFF_MAX);
+    let doublings = failures.saturating_sub(1);
+    let base = Backoff::new(BACKOFF_MIN, BACKOFF_MAX).delay_after(doublings);
     base.mul_f64(0.5 + 0.5 * jitter.clamp(0.0, 1.0))
 }
 

@@ -13,6 +13,7 @@
 
 use crate::Moment;
 use crate::job::WRITES_MAX;
+use labkeeper_model::backoff::Backoff;
 use labkeeper_model::{Quality, Sample, Value};
 use std::time::Duration;
 
@@ -267,11 +268,11 @@ impl SafeWriteSchedule {
 
     fn retry_delay(&self) -> Duration {
         let doublings = if self.was_reached && self.prompt_attempts == 0 {
-            self.attempts.saturating_sub(WRITES_MAX - 1).min(10)
+            self.attempts.saturating_sub(WRITES_MAX - 1)
         } else {
             0
         };
-        (FORCE_RETRY_DELAY * (1 << doublings)).min(FORCE_RETRY_DELAY_MAX)
+        Backoff::new(FORCE_RETRY_DELAY, FORCE_RETRY_DELAY_MAX).delay_after(doublings)
     }
 }
 

@@ -10,6 +10,7 @@ pub mod access;
 mod alarm_id;
 mod alarm_report;
 mod alarm_title;
+pub mod backoff;
 pub mod code;
 pub mod command;
 pub mod csv_escape;

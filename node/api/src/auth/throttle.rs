@@ -2,6 +2,7 @@
 //! account and address that sent them. They never lock an account, so an attacker cannot lock out
 //! the admin. Does no I/O.
 
+use labkeeper_model::backoff::Backoff;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
@@ -42,7 +43,7 @@ impl LoginThrottle {
     pub(crate) fn remaining_delay(&self, key: &ThrottleKey, now: Instant) -> Option<Duration> {
         let failures = self.0.get(key)?;
         let doublings = failures.count.checked_sub(FREE_FAILURES)?;
-        let delay = Duration::from_secs(2_u64.saturating_pow(doublings)).min(DELAY_MAX);
+        let delay = Backoff::new(Duration::from_secs(1), DELAY_MAX).delay_after(doublings);
 
         let left = (failures.last + delay).saturating_duration_since(now);
         if left.is_zero() { None } else { Some(left) }

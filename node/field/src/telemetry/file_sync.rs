@@ -16,6 +16,7 @@ use labkeeper_history::import::base_segment;
 use labkeeper_history::placement::KeptHistory;
 use labkeeper_host::clock;
 use labkeeper_host::task::spawn_blocking;
+use labkeeper_model::backoff::Backoff;
 use labkeeper_model::{Epoch, NodeId};
 use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
@@ -50,7 +51,7 @@ pub async fn run(cluster: Cluster, me: NodeId, recorder: Arc<Recorder>) {
     let _ = timeout(RETRY_DELAY_MIN, wait_until_listed(&cluster, me)).await;
     let _ = timeout(RETRY_DELAY_MIN, wait_until_open(&recorder)).await;
 
-    let mut retry_delay = RETRY_DELAY_MIN;
+    let mut backoff = Backoff::new(RETRY_DELAY_MIN, COMPARE_INTERVAL);
     loop {
         let mut is_complete = is_listed(&cluster, me);
         let others: Vec<(NodeId, String)> = cluster.read(|machine| {
@@ -95,14 +96,14 @@ pub async fn run(cluster: Cluster, me: NodeId, recorder: Arc<Recorder>) {
         let wait = if is_complete {
             COMPARE_INTERVAL
         } else {
-            retry_delay
+            backoff.delay()
         };
         let _ = timeout(wait, recorder.wait_for_missing_data()).await;
-        retry_delay = if is_complete {
-            RETRY_DELAY_MIN
+        if is_complete {
+            backoff.reset();
         } else {
-            (retry_delay * 2).min(COMPARE_INTERVAL)
-        };
+            backoff.double();
+        }
     }
 }
 

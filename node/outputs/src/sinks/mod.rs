@@ -29,6 +29,7 @@ use labkeeper_host::clock;
 use labkeeper_host::task::spawn;
 use labkeeper_machine::LogCommand;
 use labkeeper_machine::alarms::{AlarmCommand, SYSTEM_REPORTS_MAX, SystemReport};
+use labkeeper_model::backoff::Backoff;
 use labkeeper_model::site::SinkSpec;
 use labkeeper_model::{Name, NodeId, SystemAlarm};
 use labkeeper_proto::v1;
@@ -47,7 +48,7 @@ use tokio_util::task::AbortOnDropHandle;
 /// How often to check the leadership and the configured sinks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The initial and the maximum delay before a failed server is retried.
-const RETRY_BACKOFF: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(60)];
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 /// The timeout for an alarm report. A lost report is repeated at the next check.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 const NO_SINK_NODE: &str =
@@ -159,21 +160,21 @@ impl Sink {
     }
 
     async fn run(self) {
-        let mut delay = RETRY_BACKOFF[0];
+        let mut backoff = RETRY_BACKOFF;
         loop {
             let result = catch_panic(self.send()).await;
 
             // Reset the backoff if the sink was working, because it is likely to recover soon.
-            delay = if self.is_healthy() {
-                RETRY_BACKOFF[0]
+            if self.is_healthy() {
+                backoff.reset();
             } else {
-                (delay * 2).min(RETRY_BACKOFF[1])
-            };
+                backoff.double();
+            }
 
             if let Err(reason) = result {
                 self.set_status(Err(reason));
             }
-            sleep(delay).await;
+            sleep(backoff.delay()).await;
         }
     }
 }

@@ -7,6 +7,7 @@ use crate::Moment;
 use crate::job::{Event, WRITES_MAX, current_value};
 use crate::ramp::RampProfile;
 use crate::ramp_job::RampPlan;
+use labkeeper_model::backoff::Backoff;
 use labkeeper_model::site::PositionSource;
 use labkeeper_model::{Epoch, Timestamp, Value};
 use std::time::Duration;
@@ -16,9 +17,10 @@ use std::time::Duration;
 const HEAD_START: Duration = Duration::from_millis(100);
 /// The delay after a step that the device has refused. An immediate safe value has the same delay.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// How often that delay doubles for a device that accepts steps without following them. Its memory
-/// then gets a sixtieth of a ramp's writes, and its recovery is noticed within about a minute.
-const DOUBLINGS_MAX: u32 = 6;
+/// That delay doubles up to this limit for a device that accepts steps without following them. Its
+/// memory then gets a sixtieth of a ramp's writes, and its recovery is noticed within about a
+/// minute.
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(64);
 /// How long a request may take without a doubt. It is twice the longest wait between two steps.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(2);
 
@@ -192,7 +194,7 @@ impl ForcedRamp {
     fn backoff(&self) -> Duration {
         match self.deviations.checked_sub(WRITES_MAX) {
             None => Duration::ZERO,
-            Some(doublings) => RETRY_DELAY * (1 << doublings.min(DOUBLINGS_MAX)),
+            Some(doublings) => Backoff::new(RETRY_DELAY, RETRY_DELAY_MAX).delay_after(doublings),
         }
     }
 }
