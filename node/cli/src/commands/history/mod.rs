@@ -168,51 +168,66 @@ pub(crate) async fn run(mut args: HistoryArgs) -> Result<(), CliError> {
     };
 
     if args.follow {
-        return follow::run(
-            &client,
-            v1::QueryHistoryRequest {
-                to_unix_ms: 0,
-                points_max: 0,
-                ..request
-            },
-            output,
-        )
-        .await;
+        let endless = v1::QueryHistoryRequest {
+            to_unix_ms: 0,
+            points_max: 0,
+            ..request
+        };
+        return follow::run(&client, endless, output).await;
     }
     if let (true, Some(every_ms)) = (args.wide, args.every) {
         return wide::run(&client, &request, every_ms, &zone, output).await;
     }
-
     if args.csv {
-        let mut tags = BTreeSet::new();
-        let mut formatter = csv::Formatter::new(points_max > 0);
-        let mut print = |message: v1::TagHistory| {
-            // Print the header only with the first result, so that a rejected request prints no
-            // CSV.
-            if tags.is_empty() {
-                output.text(csv::HEADER)?;
-            }
-            output.text(
-                &formatter
-                    .lines(&message)
-                    .ok_or_else(|| bad_response(&"inconsistent column lengths"))?,
-            )?;
-            tags.insert(message.tag);
-            Ok(())
-        };
-
-        query(&client, &request, |response| {
-            response.tags.into_iter().try_for_each(&mut print)
-        })
-        .await?;
-        return check_all_matched(
-            &args.tags,
-            &tags.iter().map(String::as_str).collect::<Vec<_>>(),
-        );
+        return print_csv(&client, &request, output).await;
     }
 
+    let results = gather(&client, &request).await?;
+    if output.json {
+        return print_json(&results, &request, output);
+    }
+    print_text(&client, &request, &results, range, output).await
+}
+
+/// Prints the rows as they arrive, so that a long history is never held in memory.
+async fn print_csv(
+    client: &Client,
+    request: &v1::QueryHistoryRequest,
+    output: Output,
+) -> Result<(), CliError> {
+    let mut tags = BTreeSet::new();
+    let mut formatter = csv::Formatter::new(request.points_max > 0);
+    let mut print = |message: v1::TagHistory| {
+        // Print the header only with the first result, so that a rejected request prints no
+        // CSV.
+        if tags.is_empty() {
+            output.text(csv::HEADER)?;
+        }
+        output.text(
+            &formatter
+                .lines(&message)
+                .ok_or_else(|| bad_response(&"inconsistent column lengths"))?,
+        )?;
+        tags.insert(message.tag);
+        Ok(())
+    };
+
+    query(client, request, |response| {
+        response.tags.into_iter().try_for_each(&mut print)
+    })
+    .await?;
+
+    let tags: Vec<&str> = tags.iter().map(String::as_str).collect();
+    check_all_matched(&request.selectors, &tags)
+}
+
+/// Returns the whole result of a query, with one entry for each tag.
+async fn gather(
+    client: &Client,
+    request: &v1::QueryHistoryRequest,
+) -> Result<Vec<TagResult>, CliError> {
     let mut results: Vec<TagResult> = vec![];
-    let mut gather = |message: v1::TagHistory| {
+    let mut add = |message: v1::TagHistory| {
         if results.last().is_none_or(|last| last.tag != message.tag) {
             results.push(TagResult {
                 tag: message.tag.clone(),
@@ -226,41 +241,51 @@ pub(crate) async fn run(mut args: HistoryArgs) -> Result<(), CliError> {
         Ok(())
     };
 
-    query(&client, &request, |response| {
-        response.tags.into_iter().try_for_each(&mut gather)
+    query(client, request, |response| {
+        response.tags.into_iter().try_for_each(&mut add)
     })
     .await?;
-    check_all_matched(
-        &args.tags,
-        &results
-            .iter()
-            .map(|result| result.tag.as_str())
-            .collect::<Vec<_>>(),
-    )?;
 
-    let tags = results.iter().map(|result| result.tag.as_str());
-    let formats = TagFormats::fetch(&client, tags.filter(|_| is_text).collect()).await;
+    let tags: Vec<&str> = results.iter().map(|result| result.tag.as_str()).collect();
+    check_all_matched(&request.selectors, &tags)?;
+    Ok(results)
+}
 
-    match results.as_slice() {
-        [one] if output.json && Series::parse(&args.tags[0]).is_ok() => {
-            output.json(&json::tag(one)?, JsonLayout::Document)
-        }
-        several if output.json => output.json(
-            &several
-                .iter()
-                .map(json::tag)
-                .collect::<Result<Vec<_>, _>>()?,
-            JsonLayout::Document,
-        ),
-        [one] => show::one(one, &formats, range, output),
-        several => show::several(
-            several,
-            &last::values(&client, &request, several).await?,
-            &formats,
-            range,
-            output,
-        ),
+/// Prints one object for a tag that was named in full. A glob always gives a list, so that the form
+/// does not depend on the number of its matches.
+fn print_json(
+    results: &[TagResult],
+    request: &v1::QueryHistoryRequest,
+    output: Output,
+) -> Result<(), CliError> {
+    if let [one] = results
+        && Series::parse(&request.selectors[0]).is_ok()
+    {
+        return output.json(&json::tag(one)?, JsonLayout::Document);
     }
+
+    let tags = results
+        .iter()
+        .map(json::tag)
+        .collect::<Result<Vec<_>, _>>()?;
+    output.json(&tags, JsonLayout::Document)
+}
+
+async fn print_text(
+    client: &Client,
+    request: &v1::QueryHistoryRequest,
+    results: &[TagResult],
+    range: TimeRange,
+    output: Output,
+) -> Result<(), CliError> {
+    let tags = results.iter().map(|result| result.tag.as_str());
+    let formats = TagFormats::fetch(client, tags.collect()).await;
+    if let [one] = results {
+        return show::one(one, &formats, range, output);
+    }
+
+    let last_values = last::values(client, request, results).await?;
+    show::several(results, &last_values, &formats, range, output)
 }
 
 /// Fails if a selector matches none of the returned tags, which usually means a typo.
