@@ -7,6 +7,7 @@ use labkeeper_audit::{Numbers, Store, copies};
 use labkeeper_config::NodeConfig;
 use labkeeper_host::task::spawn_blocking;
 use labkeeper_machine::Machine;
+use labkeeper_model::backoff::Backoff;
 use labkeeper_raft::Cluster;
 use std::io;
 use std::time::Duration;
@@ -24,7 +25,7 @@ const BACKUP_CHECK_FILES: u64 = 1_000;
 /// as a gap.
 pub(super) async fn run(cluster: &Cluster, config: &NodeConfig) {
     let mut previous = Vec::new();
-    let mut pause = INTERVAL;
+    let mut backoff = Backoff::new(INTERVAL, RETRY_PAUSE_MAX);
     let mut tried = Instant::now();
 
     loop {
@@ -32,7 +33,7 @@ pub(super) async fn run(cluster: &Cluster, config: &NodeConfig) {
         let missing = find_missing(cluster).await.unwrap_or_default();
         let is_new = missing != previous;
         previous = missing;
-        if previous.is_empty() || (!is_new && tried.elapsed() < pause) {
+        if previous.is_empty() || (!is_new && tried.elapsed() < backoff.delay()) {
             continue;
         }
 
@@ -41,11 +42,11 @@ pub(super) async fn run(cluster: &Cluster, config: &NodeConfig) {
         }
         pull_from_others(cluster, config).await;
 
-        pause = if is_new {
-            INTERVAL
+        if is_new {
+            backoff.reset();
         } else {
-            (pause * 2).min(RETRY_PAUSE_MAX)
-        };
+            backoff.double();
+        }
         tried = Instant::now();
     }
 }

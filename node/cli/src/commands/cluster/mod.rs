@@ -23,6 +23,7 @@ use crate::output::{JsonLayout, Output, note};
 use labkeeper_config::is_host_port;
 use labkeeper_host::clock;
 use labkeeper_model::ErrorCode;
+use labkeeper_model::backoff::Backoff;
 use labkeeper_model::loss::{RETRY_PAUSE, Waiting};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::cluster_service_client::ClusterServiceClient;
@@ -371,7 +372,7 @@ async fn leave_despite_loss(client: &Client, args: &LeaveArgs) -> Result<(), Fai
 async fn leave_when_saved(client: &Client, args: &LeaveArgs) -> Result<(), Failure> {
     // Each request can add an audit entry, and a copy can take hours.
     const PAUSE_MAX: Duration = Duration::from_secs(30);
-    let mut pause = RETRY_PAUSE;
+    let mut backoff = Backoff::new(RETRY_PAUSE, PAUSE_MAX);
     let mut waiting = Waiting::default();
 
     loop {
@@ -387,8 +388,8 @@ async fn leave_when_saved(client: &Client, args: &LeaveArgs) -> Result<(), Failu
             return Err(failure);
         }
 
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        tokio::time::sleep(backoff.delay()).await;
+        backoff.double();
     }
 }
 
