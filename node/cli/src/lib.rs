@@ -9,6 +9,7 @@
 //! membership. Output with `--json` has stable keys, and a golden test next to each output type
 //! checks them.
 
+mod atomic_file;
 mod client;
 mod commands;
 #[cfg(test)]

@@ -10,14 +10,15 @@
 //! token = "lk_s_..."
 //! ```
 
+use crate::atomic_file;
 use crate::error::CliError;
 use labkeeper_keys::Ca;
 use labkeeper_model::ErrorCode;
 use serde::{Deserialize, Serialize};
 use std::fmt::Display;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 /// The stored credentials for one site. It does not implement `Debug`, which would print the token.
@@ -192,18 +193,7 @@ fn update_at(path: &Path, edit: impl FnOnce(&mut Vec<SiteCredentials>)) -> Resul
 fn replace(path: &Path, content: &CredentialsFile) -> io::Result<()> {
     let text =
         toml::to_string(content).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
-    let temp_path = path.with_extension(format!("{:08x}", rand::random::<u32>()));
-    let mut file = File::options()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&temp_path)?;
-
-    let written = file
-        .write_all(text.as_bytes())
-        .and_then(|()| file.sync_all())
-        .and_then(|()| fs::rename(&temp_path, path));
-    written.inspect_err(|_| drop(fs::remove_file(&temp_path)))
+    atomic_file::write_private(path, text.as_bytes())
 }
 
 /// Builds the error for an invalid credentials file or environment variable.

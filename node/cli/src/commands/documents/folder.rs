@@ -5,6 +5,7 @@
 //! If two documents use one file name for different images, the second image is in a subdirectory
 //! with the name of its document.
 
+use crate::atomic_file;
 use crate::error::CliError;
 use labkeeper_config::documents::image::{ImageType, UNKNOWN_TYPE};
 use labkeeper_config::{ConfigError, read_text};
@@ -49,18 +50,14 @@ fn io_error(path: &Path, error: &std::io::Error) -> CliError {
     )
 }
 
-/// Writes a file, unless it already has these bytes. It renames a temporary file, so an
-/// interruption leaves no partial file.
+/// Writes a file, unless it already has these bytes. An interruption leaves no partial file.
 pub(super) fn write_file(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
     if std::fs::read(path).is_ok_and(|old| old == bytes) {
         return Ok(());
     }
 
-    let temporary = path.with_extension("labkeeper-tmp");
     let created = path.parent().map_or(Ok(()), std::fs::create_dir_all);
-    let written = created
-        .and_then(|()| std::fs::write(&temporary, bytes))
-        .and_then(|()| std::fs::rename(&temporary, path));
+    let written = created.and_then(|()| atomic_file::write(path, bytes));
     written.map_err(|error| io_error(path, &error))
 }
 

@@ -7,6 +7,7 @@
 
 use super::json::ProblemJson;
 use super::variables::VariableArgs;
+use crate::atomic_file;
 use crate::client::ClientArgs;
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output, note, value};
@@ -17,7 +18,7 @@ use labkeeper_config::{
 use labkeeper_model::ErrorCode;
 use labkeeper_model::site::{Table, WordOrder};
 use serde::Serialize;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
@@ -218,7 +219,8 @@ pub(crate) async fn run_import(args: &ImportArgs) -> Result<(), CliError> {
     let target = args.out.as_ref().unwrap_or(&args.site);
     let is_written = !args.dry_run && (args.out.is_some() || imported.text != text);
     if is_written {
-        replace_file(target, &imported.text).map_err(|error| file_error(target, &error))?;
+        atomic_file::update(target, imported.text.as_bytes())
+            .map_err(|error| file_error(target, &error))?;
     }
 
     show(
@@ -271,25 +273,6 @@ fn show(imported: &ImportResult, written: Option<&Path>, output: Output) -> Resu
         |file| format!("written to {file}"),
     );
     output.line(format!("{}; {file}", value::count(changes.len(), "change")))
-}
-
-/// Replaces a file atomically: a crash leaves either the old or the new contents. A symbolic link
-/// keeps pointing to the file.
-pub(crate) fn replace_file(path: &Path, text: &str) -> io::Result<()> {
-    let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-    let mut temp_path = path.file_name().unwrap_or_default().to_owned();
-    temp_path.push(".part");
-    let temp_path = path.with_file_name(temp_path);
-
-    let mut file = File::create(&temp_path)?;
-    // The text may contain secrets, so the permissions come first.
-    if let Ok(old) = fs::metadata(&path) {
-        file.set_permissions(old.permissions())?;
-    }
-
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&temp_path, &path)
 }
 
 fn file_error(file: &Path, error: &io::Error) -> ConfigError {

@@ -1,7 +1,7 @@
 //! `labkeeper profile`: lists the built-in instrument profiles, and copies them into a site file. It
 //! contacts no node.
 
-use super::csv::replace_file;
+use crate::atomic_file;
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output, note, prompt, row};
 use labkeeper_config::{ChosenLimits, ConfigError, LabLimit, Profile, UpdatedCopy, read_text};
@@ -120,7 +120,7 @@ fn add(profile: Profile, path: &Path, output: Output) -> Result<(), CliError> {
 
     // The user may have edited the file during the questions.
     let text = profile.append_with_limits(&read()?, &file, &limits)?;
-    replace_file(path, &text).map_err(|error| write_error(path, &error))?;
+    atomic_file::update(path, text.as_bytes()).map_err(|error| write_error(path, &error))?;
     let open_limits = warn_of_open_limits(profile, &limits);
 
     if output.json {
@@ -168,7 +168,8 @@ fn update(profile: Profile, path: &Path, output: Output) -> Result<(), CliError>
 
     let backup = unused_backup_path(path, name);
     fs::copy(path, &backup).map_err(|error| write_error(&backup, &error))?;
-    replace_file(path, &updated.text).map_err(|error| write_error(path, &error))?;
+    atomic_file::update(path, updated.text.as_bytes())
+        .map_err(|error| write_error(path, &error))?;
 
     warn_of_changes(&updated, &backup);
     let open_limits = warn_of_open_limits(profile, &updated.kept_limits);

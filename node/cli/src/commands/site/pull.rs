@@ -1,8 +1,8 @@
 //! `labkeeper site pull`: writes the changes that were made in the browser into a site file. Also
 //! keeps an older file from undoing them.
 
-use super::csv::replace_file;
 use super::{RESPONSE_BYTES_MAX, fetch_version, load, plan_for_level};
+use crate::atomic_file;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output, note, value};
@@ -96,7 +96,7 @@ pub(super) async fn run(args: &PullArgs) -> Result<(), CliError> {
         let unwritable = |error: std::io::Error| {
             ConfigError::unreadable(ErrorCode::SiteUnreadable, &name, &error.to_string())
         };
-        replace_file(&args.file, &pulled.text).map_err(unwritable)?;
+        atomic_file::update(&args.file, pulled.text.as_bytes()).map_err(unwritable)?;
     }
 
     let changes = diff(&pulled.before, &pulled.after.site);
