@@ -23,7 +23,7 @@ pub(crate) mod stream;
 pub(crate) mod trust;
 
 use super::error::CliError;
-use super::output::terminal;
+use super::output::{Output, terminal};
 use clap::Args as _;
 pub(super) use connection::Channel;
 use connection::is_socket;
@@ -88,6 +88,11 @@ impl ClientArgs {
     /// Returns the name to act under: `--as`, or `USER@HOST`.
     pub(super) fn actor(&self) -> String {
         self.actor.clone().unwrap_or_else(whoami)
+    }
+
+    /// Returns standard output, in the mode that `--json` selects.
+    pub(super) const fn output(&self) -> Output {
+        Output { json: self.json }
     }
 
     /// Makes these options global, so they are accepted before and after any subcommand. Commands

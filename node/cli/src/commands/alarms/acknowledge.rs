@@ -8,7 +8,7 @@ use super::{name, operations, service, show};
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
-use crate::output::{JsonLayout, Output, note, value};
+use crate::output::{JsonLayout, note, value};
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
 use tonic::Response;
@@ -101,9 +101,7 @@ async fn acknowledge_all(client: &Client, args: &AckArgs) -> Result<(), CliError
         }
     }
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         output.json(&acknowledged, JsonLayout::Document)?;
     } else if !acknowledged.is_empty() {

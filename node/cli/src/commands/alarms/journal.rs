@@ -7,7 +7,7 @@ use crate::error::CliError;
 use crate::output::reading::bad_response;
 use crate::output::terminal;
 use crate::output::value;
-use crate::output::{JsonLayout, Output, row};
+use crate::output::{JsonLayout, row};
 use labkeeper_proto::convert::value_opt;
 use labkeeper_proto::v1;
 use serde::Serialize;
@@ -74,9 +74,7 @@ pub(super) async fn run(args: JournalArgs) -> Result<(), CliError> {
         .map(EntryJson::try_from)
         .collect::<Result<Vec<_>, _>>()?;
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         return output.json(&entries, JsonLayout::Document);
     }

@@ -14,8 +14,8 @@ mod watch;
 
 use crate::client::{Channel, Client, ClientArgs, PAGE_SIZE, RESPONSE_BYTES_MAX, Retry};
 use crate::error::CliError;
+use crate::output::JsonLayout;
 use crate::output::terminal;
-use crate::output::{JsonLayout, Output};
 use labkeeper_proto::convert::urgency;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::alarm_service_client::AlarmServiceClient;
@@ -110,9 +110,7 @@ async fn list(args: &ListArgs) -> Result<(), CliError> {
     )
     .await?;
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     let mut list = json::ListJson::try_from(response)?;
     if output.json {
         return output.json(&list, JsonLayout::Document);

@@ -5,7 +5,7 @@ use crate::client::{Client, ClientArgs};
 use crate::commands::tags::formats::TagFormats;
 use crate::error::CliError;
 use crate::output::terminal;
-use crate::output::{JsonLayout, Output, row};
+use crate::output::{JsonLayout, row};
 use labkeeper_model::{ErrorCode, SystemAlarm, Value};
 use labkeeper_proto::v1;
 
@@ -36,9 +36,7 @@ pub(super) async fn run(args: ShowArgs) -> Result<(), CliError> {
     };
     let alarm = list.alarms.first().ok_or_else(missing)?;
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     let why = read_errors(&client, &alarm.alarm).await;
     if output.json {
         return output.json(&AlarmDetailsJson { alarm, why }, JsonLayout::Document);

@@ -26,9 +26,7 @@ pub(super) struct WatchArgs {
 /// Runs the command.
 pub(super) async fn run(args: WatchArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
 
     let mut known = BTreeMap::new();
     let mut stream = open(&client).await?;

@@ -122,13 +122,7 @@ pub(crate) async fn run(args: BackupArgs, program: NodeProgram) -> Result<(), Cl
                 ))
             })?;
 
-            print_summary(
-                Output {
-                    json: args.client.json,
-                },
-                &file,
-                &backup,
-            )
+            print_summary(args.client.output(), &file, &backup)
         }
     }
 }

@@ -80,9 +80,7 @@ impl Resolution {
 /// Fails if the tag name is invalid, the cluster rejects the request, or no node responds.
 pub(crate) async fn run(args: &ConfirmArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
 
     if args.adopt || args.reassert {
         return confirm_all(&client, args, output).await;

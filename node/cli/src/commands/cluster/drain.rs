@@ -12,7 +12,7 @@ use crate::client::failure::Failure;
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
-use crate::output::{JsonLayout, Output, note};
+use crate::output::{JsonLayout, note};
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::cluster_service_client::ClusterServiceClient;
@@ -170,9 +170,7 @@ impl DrainProgress {
 /// Fails if the cluster rejects the request, no node responds, or other nodes do not control all
 /// segments when the timeout expires.
 pub(crate) async fn drain(args: &DrainArgs) -> Result<(), CliError> {
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     let max_wait = args.client.timeout.min(WAIT_MAX);
     let client = Client::with_endpoints(args.client.endpoint.clone(), max_wait + GRACE)?;
     announce_interruptions(&client, &args.node).await?;
@@ -322,9 +320,7 @@ pub(crate) async fn undrain(args: &UndrainArgs) -> Result<(), CliError> {
         })
         .await?;
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         return output.json(
             &json!({ "node": args.node, "draining": false }),

@@ -8,7 +8,7 @@ use super::status;
 use crate::client::failure::{Failure, FailureKind};
 use crate::client::{Client, ClientArgs, Retry, is_ready};
 use crate::error::{CliError, ErrorJson};
-use crate::output::{JsonLayout, Output};
+use crate::output::JsonLayout;
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
 use serde::Serialize;
@@ -57,9 +57,7 @@ pub(crate) async fn run(args: HealthArgs) -> Result<(), CliError> {
         Err(failure) => Some(failure.error),
     };
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         output.json(
             &HealthJson {

@@ -8,7 +8,7 @@ use crate::client::{Client, ClientArgs, Retry, positive_duration};
 use crate::commands::cluster::long_timeout_client;
 use crate::commands::cluster::status::keys::{KeysJson, lines, stage};
 use crate::error::CliError;
-use crate::output::{JsonLayout, Output, note};
+use crate::output::{JsonLayout, note};
 use labkeeper_keys::{Ca, JoinCode, KeyError, Route, Tls, is_untrusted};
 use labkeeper_model::{ErrorCode, Name};
 use labkeeper_proto::v1;
@@ -97,7 +97,7 @@ pub(crate) async fn init(
         token,
     })?;
 
-    let output = Output { json: args.json };
+    let output = args.output();
     if output.json {
         let result = json!({ "node_id": node_id, "site_id": site_id, "admin": admin, "fingerprint": fingerprint, "credentials": file });
         return output.json(&result, JsonLayout::Document);
@@ -142,9 +142,7 @@ pub(crate) async fn invite(args: &InviteArgs) -> Result<(), CliError> {
     let line =
         format!("labkeeper cluster join --endpoint {INSTALLED_SOCKET} --to {to} --code {code}");
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         return output.json(
             &json!({ "code": code, "to": to, "line": line, "ends_unix_ms": ends_unix_ms }),
@@ -307,7 +305,7 @@ async fn follow(
     goal: &str,
     args: &ClientArgs,
 ) -> Result<(), CliError> {
-    let output = Output { json: args.json };
+    let output = args.output();
     let mut shown = None;
     while let Ok(Some(v1::KeyProgress { keys, ca, site_id })) = progress.message().await {
         let is_outdated = |site: &credentials::SiteCredentials| site.id == site_id && site.ca != ca;

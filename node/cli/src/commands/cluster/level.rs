@@ -5,7 +5,7 @@ use super::long_timeout_client;
 use super::status;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
-use crate::output::{JsonLayout, Output, columns, note, prompt, row};
+use crate::output::{JsonLayout, columns, note, prompt, row};
 use labkeeper_machine::FeatureLevel;
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
@@ -95,7 +95,7 @@ async fn raise(RaiseArgs { yes, client: args }: &RaiseArgs) -> Result<(), CliErr
         return Err(CliError::failed(ErrorCode::NodeTooOld, message));
     }
 
-    let output = Output { json: args.json };
+    let output = args.output();
     if output.json {
         return output.json(&json!({ "level": raised.level }), JsonLayout::Document);
     }
@@ -118,7 +118,7 @@ async fn show(args: &ClientArgs) -> Result<(), CliError> {
     let level = status.level.max(1);
     let newest = status.newest_level.max(1);
 
-    let output = Output { json: args.json };
+    let output = args.output();
     if output.json {
         let nodes = status.nodes.iter().map(|node| {
             let supported = (node.level != 0).then_some(node.level);

@@ -19,7 +19,7 @@ use crate::client::failure::{Failure, FailureKind};
 use crate::client::{Client, ClientArgs, Retry, connect};
 use crate::error::CliError;
 use crate::output::loss::LossArgs;
-use crate::output::{JsonLayout, Output, note};
+use crate::output::{JsonLayout, note};
 use labkeeper_config::is_host_port;
 use labkeeper_host::clock;
 use labkeeper_model::ErrorCode;
@@ -204,7 +204,7 @@ async fn init(args: &ClientArgs) -> Result<(), CliError> {
         })
         .await?;
 
-    let output = Output { json: args.json };
+    let output = args.output();
     if output.json {
         return output.json(
             &json!({ "node_id": response.node_id, "site_id": response.site_id }),
@@ -257,7 +257,7 @@ async fn join(
         ));
     }
 
-    let output = Output { json: args.json };
+    let output = args.output();
     // There is no overall timeout, because copying the site's state can take arbitrarily long. Each
     // stage is printed instead.
     let failed = |status| CliError::from(Failure::from_status(endpoint, &status));
@@ -306,9 +306,7 @@ async fn leave(args: &LeaveArgs) -> Result<(), CliError> {
         leave_when_saved(&client, args).await?;
     }
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         return output.json(
             &json!({ "node": args.node, "left": true }),
@@ -406,9 +404,7 @@ async fn transfer(args: &NodeArgs) -> Result<(), CliError> {
         })
         .await?;
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         return output.json(
             &json!({ "leader": response.leader, "term": response.term }),

@@ -6,7 +6,7 @@ use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
 use crate::output::consent::Consent;
 use crate::output::value;
-use crate::output::{JsonLayout, Output, note};
+use crate::output::{JsonLayout, note};
 use labkeeper_host::clock;
 use labkeeper_model::{ErrorCode, Timestamp};
 use labkeeper_proto::v1;
@@ -97,9 +97,7 @@ pub(crate) async fn run(args: &TimeArgs) -> Result<(), CliError> {
     }
 
     let time = fetch(&Client::new(&args.client)?).await?;
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         let site = value::time(Timestamp::from_millis(time.unix_ms));
         return output.json(
@@ -154,9 +152,7 @@ async fn correct(args: &CorrectArgs) -> Result<(), CliError> {
             .moved_ms;
     }
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         return output.json(&json!({ "moved_ms": moved_ms }), JsonLayout::Document);
     }

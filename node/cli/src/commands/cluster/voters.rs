@@ -4,7 +4,7 @@ use super::status;
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
-use crate::output::{JsonLayout, Output, columns, row};
+use crate::output::{JsonLayout, columns, row};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::cluster_service_client::ClusterServiceClient;
 use serde_json::json;
@@ -79,9 +79,7 @@ async fn set(nodes: &[String], force: bool, args: &ChangeArgs) -> Result<(), Cli
         })
         .await?;
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         return output.json(&json!({ "allowed_voters": nodes }), JsonLayout::Document);
     }
@@ -93,7 +91,7 @@ async fn set(nodes: &[String], force: bool, args: &ChangeArgs) -> Result<(), Cli
 
 async fn show(args: &ClientArgs) -> Result<(), CliError> {
     let status = status::fetch(&Client::new(args)?).await?;
-    let output = Output { json: args.json };
+    let output = args.output();
     if output.json {
         return output.json(
             &json!({ "voters": status.voters, "allowed_voters": status.allowed_voters }),

@@ -12,7 +12,7 @@ mod warnings;
 use crate::client::{Client, ClientArgs};
 use crate::error::CliError;
 use crate::output::terminal;
-use crate::output::{JsonLayout, Output, note, row, value};
+use crate::output::{JsonLayout, note, row, value};
 use labkeeper_machine::documents::DocumentKind;
 use labkeeper_model::{ErrorCode, Timestamp};
 use labkeeper_proto::v1;
@@ -135,7 +135,7 @@ fn print_revisions(
     revisions: &[RevisionJson],
     if_empty: &str,
 ) -> Result<(), CliError> {
-    let output = Output { json: args.json };
+    let output = args.output();
     if output.json {
         return output.json(&revisions, JsonLayout::Document);
     }
@@ -198,9 +198,7 @@ pub(crate) async fn remove(kind: DocumentKind, args: &RemoveArgs) -> Result<(), 
     .delete(&args.name, &args.client.actor(), &args.reason)
     .await?;
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         return output.json(
             &json!({ "name": args.name, "deleted": true }),
@@ -270,9 +268,7 @@ pub(crate) async fn revert(kind: DocumentKind, args: &RevertArgs) -> Result<(), 
         }
     }
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         return output.json(
             &json!({ "name": args.name, "revision": revision }),

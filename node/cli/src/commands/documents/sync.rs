@@ -266,13 +266,7 @@ pub(crate) async fn pull(kind: DocumentKind, args: &PullArgs) -> Result<(), CliE
     }
 
     folder.write_lock()?;
-    report(
-        kind,
-        Output {
-            json: args.client.json,
-        },
-        &results,
-    )
+    report(kind, args.client.output(), &results)
 }
 
 /// Replaces the files and images of the `taken` documents by the site's. It downloads all images
@@ -430,13 +424,7 @@ pub(crate) async fn push(kind: DocumentKind, args: &PushArgs) -> Result<(), CliE
         }
     }
 
-    report(
-        kind,
-        Output {
-            json: args.client.json,
-        },
-        &results,
-    )
+    report(kind, args.client.output(), &results)
 }
 
 /// Shows how the files of a directory differ from the site's documents.
@@ -465,9 +453,7 @@ pub(crate) async fn diff(kind: DocumentKind, args: &DirArgs) -> Result<(), CliEr
             .chain(images)
             .collect::<String>()
     };
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
 
     let mut differences = vec![];
     for document in documents
@@ -535,9 +521,7 @@ pub(crate) fn check(kind: DocumentKind, args: &DirArgs) -> Result<(), CliError> 
         );
     }
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         let files = folder.documents.iter().map(|(name, document)| {
             let problems: Vec<ProblemJson> =

@@ -117,7 +117,7 @@ impl NodeJson {
 /// its files.
 pub(super) async fn run(args: &ClientArgs, read: bool) -> Result<(), CliError> {
     let client = Client::new(args)?;
-    let output = Output { json: args.json };
+    let output = args.output();
 
     let status = status::fetch(&client).await?;
     // The socket's user has no credential for the other nodes, so its node asks them.

@@ -81,9 +81,7 @@ pub(crate) async fn run(args: ExportArgs) -> Result<(), CliError> {
         })
         .await?;
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     let mut files = vec![];
     let mut current_file = None::<PartialFile>;
     loop {

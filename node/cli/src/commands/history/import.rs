@@ -218,13 +218,7 @@ pub(crate) async fn run(args: ImportArgs) -> Result<(), CliError> {
     };
     // An import that fails may already have replaced samples.
     sender.report_overlap();
-    show(
-        &summary?.tags,
-        &sender,
-        Output {
-            json: args.client.json,
-        },
-    )
+    show(&summary?.tags, &sender, args.client.output())
 }
 
 /// Parses all files before it sends any. The samples stay in memory, because a pipe can be read

@@ -163,9 +163,7 @@ pub(crate) async fn run(mut args: HistoryArgs) -> Result<(), CliError> {
         points_max,
         ..Default::default()
     };
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
 
     if args.follow {
         let endless = v1::QueryHistoryRequest {

@@ -5,7 +5,7 @@ use super::zone::ZoneArgs;
 use super::{TimeRange, check_all_matched, check_names, query, time};
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
-use crate::output::{JsonLayout, Output, note, row};
+use crate::output::{JsonLayout, note, row};
 use labkeeper_history::wire;
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
@@ -208,9 +208,7 @@ pub(super) fn warn_of_sinks(response: &v1::RemoveImportedHistoryResponse) {
 }
 
 fn show(response: &v1::RemoveImportedHistoryResponse, args: &RemoveArgs) -> Result<(), CliError> {
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     let tags = response.tags.iter().map(|tag| TagJson {
         tag: &tag.tag,
         samples: tag.samples,

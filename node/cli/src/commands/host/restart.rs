@@ -81,9 +81,7 @@ pub(crate) async fn run(args: RestartArgs) -> Result<(), CliError> {
         name,
     };
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if args.if_outdated {
         let status = status::fetch(&restart.client).await?;
         if let Some(node) = node_status(&status, name).filter(|node| node.version == VERSION) {

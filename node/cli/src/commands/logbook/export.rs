@@ -75,9 +75,7 @@ pub(super) async fn export(args: ExportArgs) -> Result<(), CliError> {
 
 pub(super) async fn prune(args: PruneArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     let [before_unix_ms] = args
         .zone
         .unix_ms(&args.client, [Some(args.before)])

@@ -9,7 +9,7 @@ use super::history::zone::ZoneArgs;
 use crate::client::failure::Failure;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
-use crate::output::{JsonLayout, Output, note, note_lines};
+use crate::output::{JsonLayout, note, note_lines};
 use entry::EntryJson;
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
@@ -159,9 +159,7 @@ async fn list(args: ListArgs, search: String) -> Result<(), CliError> {
         .rev()
         .map(EntryJson::from)
         .collect();
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         return output.json(&entries, JsonLayout::Document);
     }
@@ -184,9 +182,7 @@ fn warn_of_audit_gap(has_gap: bool) {
 
 async fn show(args: &NumberArgs) -> Result<(), CliError> {
     let entry = EntryJson::from(fetch_note(&Client::new(&args.client)?, args.number).await?);
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         output.json(&entry, JsonLayout::Document)
     } else {

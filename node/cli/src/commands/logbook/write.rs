@@ -6,8 +6,8 @@ use super::{TimeArg, ZoneArgs, fetch_note};
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
+use crate::output::JsonLayout;
 use crate::output::reading::bad_response;
-use crate::output::{JsonLayout, Output};
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::logbook_service_client::LogbookServiceClient;
@@ -231,7 +231,7 @@ fn print_result(
     change: &str,
 ) -> Result<(), CliError> {
     let entry = EntryJson::from(response.note.ok_or_else(|| bad_response(&"missing note"))?);
-    let output = Output { json: client.json };
+    let output = client.output();
     if output.json {
         output.json(&entry, JsonLayout::Document)
     } else {

@@ -148,7 +148,7 @@ pub(crate) async fn run(command: PresetCommand) -> Result<(), CliError> {
         PresetCommand::List {
             restores: true,
             client,
-        } => restore::list(&Client::new(&client)?, Output { json: client.json }).await,
+        } => restore::list(&Client::new(&client)?, client.output()).await,
         PresetCommand::List {
             restores: false,
             client,
@@ -184,9 +184,7 @@ pub(crate) async fn run(command: PresetCommand) -> Result<(), CliError> {
 
 async fn save(args: SaveArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
 
     let [at] = args.zone.unix_ms(&args.client, [args.at]).await?;
     // The time 0 would mean the current values.
@@ -279,7 +277,7 @@ async fn save(args: SaveArgs) -> Result<(), CliError> {
 
 async fn list(args: &ClientArgs) -> Result<(), CliError> {
     let client = Client::new(args)?;
-    let output = Output { json: args.json };
+    let output = args.output();
     let send = async |channel, _| {
         Ok(PresetServiceClient::new(channel)
             .list_presets(v1::ListPresetsRequest {})
@@ -322,7 +320,7 @@ async fn list(args: &ClientArgs) -> Result<(), CliError> {
 
 async fn show(name: String, args: &ClientArgs) -> Result<(), CliError> {
     let client = Client::new(args)?;
-    let output = Output { json: args.json };
+    let output = args.output();
     let request = v1::GetPresetRequest { name };
     let send = async |channel, _| {
         Ok(PresetServiceClient::new(channel)
@@ -354,9 +352,7 @@ async fn show(name: String, args: &ClientArgs) -> Result<(), CliError> {
 
 async fn diff(args: DiffArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     let other = args.other.unwrap_or_default();
     let actor = args.client.actor();
     let query = v1::ComparePresetRequest {

@@ -108,9 +108,7 @@ async fn review_and_run(
     query: v1::ComparePresetRequest,
     options: &RestoreOptions,
 ) -> Result<(), CliError> {
-    let output = Output {
-        json: options.client.json,
-    };
+    let output = options.client.output();
     let id = options.id.clone().unwrap_or_else(new_id);
     if options.id.is_some()
         && let Some(earlier) = fetch(client, "")
@@ -258,9 +256,7 @@ async fn follow(
     mut restore: v1::PresetRestore,
     options: &RestoreOptions,
 ) -> Result<(), CliError> {
-    let output = Output {
-        json: options.client.json,
-    };
+    let output = options.client.output();
     let id = restore.id.clone();
 
     if restore.state == "running" {
@@ -349,7 +345,7 @@ pub(crate) async fn stop(
     args: &ClientArgs,
 ) -> Result<(), CliError> {
     let client = Client::new(args)?;
-    let output = Output { json: args.json };
+    let output = args.output();
     let id = match restore {
         Some(id) if labkeeper_model::CommandId::parse(&id).is_some() => id,
         name => only_active(fetch(&client, "").await?, name.as_deref())?,

@@ -111,7 +111,7 @@ pub(crate) async fn stop_program(
         ));
     }
 
-    let output = Output { json: args.json };
+    let output = args.output();
     if output.json {
         return output.json(
             &json!({ "program": program, "id": null }),
@@ -215,9 +215,7 @@ pub(super) async fn set_paused(args: PauseArgs, paused: bool) -> Result<(), CliE
         ));
     }
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         return output.json(
             &json!({ "program": request.program, "paused": paused }),
@@ -259,9 +257,7 @@ pub(super) async fn delete(args: DeleteArgs) -> Result<(), CliError> {
             .await?;
     }
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         output.json(&json!({ "deleted": args.ids }), JsonLayout::Document)
     } else {

@@ -58,9 +58,7 @@ pub(super) fn service(channel: Channel) -> RunDataServiceClient<Channel> {
 /// added.
 pub(super) async fn follow(args: FollowArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     let mut request = v1::ReadRunRowsRequest {
         run: args.id,
         first_row: args.from,
@@ -159,9 +157,7 @@ pub(super) async fn download(args: DownloadArgs) -> Result<(), CliError> {
     }
 
     let client = Client::new(&args.client)?;
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     let partial = path.with_extension(format!("{format}.part"));
     let request = v1::DownloadRunRequest {
         run: args.id,

@@ -6,7 +6,7 @@ use crate::commands::history::time_arg::TimeArg;
 use crate::commands::history::zone::ZoneArgs;
 use crate::error::CliError;
 use crate::output::terminal;
-use crate::output::{JsonLayout, Output, note, row, value};
+use crate::output::{JsonLayout, note, row, value};
 use labkeeper_model::{Timestamp, Value};
 use labkeeper_proto::v1;
 use serde_json::json;
@@ -98,9 +98,7 @@ pub(super) async fn list(args: ListArgs, text: String) -> Result<(), CliError> {
         }
     }
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     let has_more = request.before_id != 0;
     if output.json {
         return output.json(
@@ -287,7 +285,7 @@ fn describe_change(change: &v1::RunChange) -> String {
 }
 
 pub(super) fn show(args: &ClientArgs, run: &v1::RunRecord) -> Result<(), CliError> {
-    let output = Output { json: args.json };
+    let output = args.output();
     if output.json {
         return output.json(&to_json(run), JsonLayout::Document);
     }
@@ -348,9 +346,7 @@ pub(super) async fn queues(args: QueueArgs) -> Result<(), CliError> {
     )
     .await?;
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         return output.json(
             &json!({ "programs": programs.iter().map(program_to_json).collect::<Vec<_>>() }),

@@ -6,7 +6,7 @@ use crate::client::{Client, ClientArgs, Retry};
 use crate::commands::tags::select::{SelectOptions, SelectTarget};
 use crate::commands::tags::typed_value::switch_state;
 use crate::error::CliError;
-use crate::output::{JsonLayout, Output, note, value};
+use crate::output::{JsonLayout, note, value};
 use labkeeper_model::{ErrorCode, Value};
 use labkeeper_proto::v1;
 use std::time::Duration;
@@ -132,7 +132,7 @@ pub(super) async fn start(args: StartArgs) -> Result<(), CliError> {
 
 /// Prints the state of a run after a change.
 pub(super) fn print_state(args: &ClientArgs, run: &v1::RunRecord) -> Result<(), CliError> {
-    let output = Output { json: args.json };
+    let output = args.output();
     if output.json {
         output.json(&list::to_json(run), JsonLayout::Document)
     } else {

@@ -188,9 +188,7 @@ pub(crate) async fn run_export(args: &ExportArgs) -> Result<(), CliError> {
         CsvKind::Tags => site.tags().count(),
     };
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     let file = file.display().to_string();
     if output.json {
         output.json(&ExportJson { file, rows }, JsonLayout::Document)

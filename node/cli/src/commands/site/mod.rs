@@ -198,9 +198,7 @@ async fn plan(args: &FileArgs) -> Result<(), CliError> {
     let (mut plan, _) = plan_for_level(&args.client, &mut file.site).await?;
     plan.problems.extend(outdated.iter().map(warning_to_wire));
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         return output.json(&PlanJson::from(plan), JsonLayout::Document);
     }
@@ -217,9 +215,7 @@ async fn plan(args: &FileArgs) -> Result<(), CliError> {
 
 async fn apply(args: ApplyArgs) -> Result<(), CliError> {
     let (mut file, outdated) = load_with_outdated_profiles(&args.file.file)?;
-    let output = Output {
-        json: args.file.client.json,
-    };
+    let output = args.file.client.output();
     let (mut plan, mut warnings) = plan_for_level(&args.file.client, &mut file.site).await?;
     plan.problems.extend(outdated.iter().map(warning_to_wire));
     warnings.extend(outdated.iter().map(warning_to_wire));
@@ -512,7 +508,7 @@ fn print_changes(output: Output, changes: &[String], site: &SiteSpec) -> Result<
 }
 
 async fn show(args: &ClientArgs) -> Result<(), CliError> {
-    let output = Output { json: args.json };
+    let output = args.output();
     match fetch_config(args).await? {
         (version, site) if output.json => output.json(
             &ShowJson::new(version, site.as_ref())?,

@@ -5,7 +5,7 @@ use crate::client::{Channel, Client, ClientArgs, Retry};
 use crate::error::CliError;
 use crate::output::terminal;
 use crate::output::value;
-use crate::output::{JsonLayout, Output, row};
+use crate::output::{JsonLayout, row};
 use labkeeper_host::clock;
 use labkeeper_model::{ErrorCode, Timestamp};
 use labkeeper_proto::v1;
@@ -207,9 +207,7 @@ async fn list(args: &LsArgs) -> Result<(), CliError> {
     let waiting: Vec<NotificationJson> = response.waiting.into_iter().map(Into::into).collect();
     let given_up: Vec<NotificationJson> = response.given_up.into_iter().map(Into::into).collect();
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         let all = serde_json::json!({ "routes": routes, "waiting": waiting, "given_up": given_up });
         return output.json(&all, JsonLayout::Document);
@@ -293,9 +291,7 @@ async fn test(args: &TestArgs) -> Result<(), CliError> {
 
         match pending {
             None => {
-                let output = Output {
-                    json: args.client.json,
-                };
+                let output = args.client.output();
                 let sent = format!(
                     "{} accepted the message within {}: {key}",
                     args.route,

@@ -5,7 +5,7 @@ use super::{RESPONSE_BYTES_MAX, fetch_version, load, plan_for_level};
 use crate::atomic_file;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
-use crate::output::{JsonLayout, Output, note, value};
+use crate::output::{JsonLayout, note, value};
 use labkeeper_config::{ConfigError, pull, read_text};
 use labkeeper_machine::diff;
 use labkeeper_model::site::SiteSpec;
@@ -101,9 +101,7 @@ pub(super) async fn run(args: &PullArgs) -> Result<(), CliError> {
 
     let changes = diff(&pulled.before, &pulled.after.site);
     let unapplied = diff(&active, &pulled.after.site);
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         return output.json(
             &PullJson {

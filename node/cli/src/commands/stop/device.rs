@@ -6,7 +6,7 @@ use crate::commands::tags::get::fetch_wire;
 use crate::commands::tags::list_commands;
 use crate::commands::{presets, runs};
 use crate::error::CliError;
-use crate::output::{JsonLayout, Output, note};
+use crate::output::{JsonLayout, note};
 use futures::future::join_all;
 use labkeeper_drivers::capabilities;
 use labkeeper_model::site::{SiteSpec, Takeover};
@@ -127,9 +127,7 @@ pub(super) async fn stop(
         }
     }
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         let tags: Vec<_> = stopped.iter().map(tag::Outcome::json).collect();
         output.json(

@@ -16,8 +16,8 @@ use super::tags::{outage, typed_value};
 use super::{presets, runs};
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
+use crate::output::JsonLayout;
 use crate::output::reading::bad_response;
-use crate::output::{JsonLayout, Output};
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::command_service_client::CommandServiceClient;
@@ -68,9 +68,7 @@ async fn stop_tag(client: &Client, args: &StopArgs, tag: &str) -> Result<(), Cli
     let before = tag::look(client, tag).await;
     let stopped = tag::stop(client, args, tag, before).await?;
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         return output.json(&stopped.json(), JsonLayout::Document);
     }
@@ -97,9 +95,7 @@ async fn stop_command(client: &Client, args: &StopArgs, id: String) -> Result<()
         command = stop_action(client, args, id).await?;
     }
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     let tag = command.tag.clone();
     let is_stopped = was_open && command.state() == v1::CommandState::Cancelled;
     let command = CommandJson::try_from(command)?;

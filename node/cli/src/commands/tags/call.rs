@@ -10,7 +10,6 @@ use super::{action_argument, typed_value};
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
-use crate::output::Output;
 use labkeeper_model::site::ActionParameter;
 use labkeeper_model::{ErrorCode, Value, WaitLevel};
 use labkeeper_proto::v1;
@@ -132,9 +131,7 @@ pub(crate) async fn run(args: RunArgs) -> Result<(), CliError> {
         .await?
         .with_retry_advice(&client)
         .await
-        .print(Output {
-            json: args.client.json,
-        })
+        .print(args.client.output())
 }
 
 fn split_argument(text: &str) -> Result<(String, String), String> {

@@ -3,8 +3,8 @@
 use super::list_commands::CommandJson;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
+use crate::output::JsonLayout;
 use crate::output::reading::bad_response;
-use crate::output::{JsonLayout, Output};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::command_service_client::CommandServiceClient;
 use tonic::Response;
@@ -49,9 +49,7 @@ pub(crate) async fn run(args: CancelArgs) -> Result<(), CliError> {
             .ok_or_else(|| bad_response(&"missing command"))?,
     )?;
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         output.json(&command, JsonLayout::Document)
     } else {

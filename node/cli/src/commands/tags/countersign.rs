@@ -5,7 +5,7 @@ use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
 use crate::output::reading::bad_response;
 use crate::output::value;
-use crate::output::{JsonLayout, Output, note};
+use crate::output::{JsonLayout, note};
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::convert::value_opt;
 use labkeeper_proto::v1;
@@ -59,7 +59,7 @@ pub(crate) async fn run(
         client,
     }: CountersignArgs,
 ) -> Result<(), CliError> {
-    let output = Output { json: client.json };
+    let output = client.output();
     let client = Client::new(&client)?;
     let not_selected =
         || CliError::failed(ErrorCode::StaleSelection, format!("{tag} is not selected"));

@@ -5,7 +5,7 @@ use crate::client::{Client, ClientArgs, PAGE_SIZE, RESPONSE_BYTES_MAX, Retry};
 use crate::commands::cluster::status;
 use crate::error::CliError;
 use crate::output::reading::{Reading, quality_reasons};
-use crate::output::{JsonLayout, Output, note};
+use crate::output::{JsonLayout, note};
 use labkeeper_host::clock;
 use labkeeper_model::{ErrorCode, Selector, TagPath};
 use labkeeper_proto::v1;
@@ -63,9 +63,7 @@ pub(crate) async fn run(args: GetArgs) -> Result<(), CliError> {
         note(format!("warning: {lost}, so its values may be old"));
     }
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     let mut hidden = 0;
     if output.is_interactive() && !args.all {
         hidden = program_tags::hide(&mut readings, &args.tags, |reading| reading.tag.as_str());

@@ -7,7 +7,7 @@ use crate::error::CliError;
 use crate::output::reading::bad_response;
 use crate::output::terminal;
 use crate::output::value;
-use crate::output::{JsonLayout, Output, row};
+use crate::output::{JsonLayout, row};
 use labkeeper_model::Timestamp;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::interlock_service_client::InterlockServiceClient;
@@ -214,9 +214,7 @@ async fn list(args: &LsArgs) -> Result<(), CliError> {
         .await?;
     let interlocks: Vec<InterlockJson> = response.interlocks.into_iter().map(Into::into).collect();
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         return output.json(
             &serde_json::json!({ "interlocks": interlocks }),
@@ -256,7 +254,7 @@ async fn run_operation(
             .ok_or_else(|| bad_response(&"missing interlock"))?,
     );
 
-    let output = Output { json: args.json };
+    let output = args.output();
     if output.json {
         output.json(&interlock, JsonLayout::Document)
     } else {

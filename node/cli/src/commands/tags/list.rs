@@ -5,7 +5,7 @@ use super::program_tags;
 use crate::client::ClientArgs;
 use crate::commands::site::fetch_config;
 use crate::error::CliError;
-use crate::output::{JsonLayout, Output, row, value};
+use crate::output::{JsonLayout, row, value};
 use labkeeper_model::site::{SiteSpec, TagSpec};
 use labkeeper_model::{ErrorCode, Selector, TagPath};
 use serde_json::json;
@@ -59,9 +59,7 @@ pub(crate) async fn tags(args: TagsArgs) -> Result<(), CliError> {
         None => args.list,
     };
     check_selectors(&args.patterns)?;
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
 
     let site = fetch_site(&args.client).await?;
     let mut tags: Vec<(TagPath, &TagSpec)> = site
@@ -164,7 +162,7 @@ pub(crate) async fn devices(client: &ClientArgs) -> Result<(), CliError> {
         ]));
     }
 
-    let output = Output { json: client.json };
+    let output = client.output();
     if output.json {
         return output.json(&documents, JsonLayout::Document);
     }

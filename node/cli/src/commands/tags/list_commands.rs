@@ -6,7 +6,7 @@ use crate::output::ids::shorten_ids;
 use crate::output::reading::bad_response;
 use crate::output::terminal;
 use crate::output::value;
-use crate::output::{JsonLayout, Output, note, row};
+use crate::output::{JsonLayout, note, row};
 use labkeeper_model::Timestamp;
 use labkeeper_proto::convert::{command_state, value_opt};
 use labkeeper_proto::v1;
@@ -85,9 +85,7 @@ pub(crate) async fn run(args: CommandsArgs) -> Result<(), CliError> {
         None => args.list,
     };
     let mut commands = fetch(&Client::new(&args.client)?, args.limit).await?;
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         return output.json(&commands, JsonLayout::Document);
     }

@@ -5,7 +5,7 @@ use crate::client::identity::new_id;
 use crate::client::{Channel, Client, ClientArgs, Retry};
 use crate::error::CliError;
 use crate::output::terminal;
-use crate::output::{JsonLayout, Output, value};
+use crate::output::{JsonLayout, value};
 use labkeeper_model::Timestamp;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::outage_service_client::OutageServiceClient;
@@ -86,7 +86,7 @@ pub(crate) async fn fetch(client: &Client) -> Result<v1::ListSuspendedWorkRespon
 
 async fn list(args: &ClientArgs) -> Result<(), CliError> {
     let v1::ListSuspendedWorkResponse { work, total, .. } = fetch(&Client::new(args)?).await?;
-    let output = Output { json: args.json };
+    let output = args.output();
     if output.json {
         return output.json(
             &json!({ "work": work.iter().map(to_json).collect::<Vec<_>>(), "total": total }),
@@ -167,9 +167,7 @@ async fn resolve(args: ResolveArgs, resume: bool) -> Result<(), CliError> {
         .call(Retry::Idempotent, call)
         .await?;
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     let state = if resume { "resumed" } else { "ending" };
     if output.json {
         return output.json(

@@ -8,7 +8,7 @@ use crate::client::{Client, ClientArgs};
 use crate::error::CliError;
 use crate::output::reading::bad_response;
 use crate::output::value;
-use crate::output::{JsonLayout, Output, row};
+use crate::output::{JsonLayout, row};
 use labkeeper_model::Value;
 use labkeeper_proto::convert::value_opt;
 use labkeeper_proto::v1;
@@ -197,9 +197,7 @@ pub(crate) async fn run(command: RampCommand) -> Result<(), CliError> {
         .ok_or_else(|| bad_response(&"missing command"))?;
     let ramp = Ramp::try_from(command.ramp.ok_or_else(|| bad_response(&"missing ramp"))?)?;
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         return output.json(
             &RampResultJson {
@@ -246,7 +244,7 @@ async fn list(args: &ClientArgs) -> Result<(), CliError> {
         });
     }
 
-    let output = Output { json: args.json };
+    let output = args.output();
     if output.json {
         output.json(&documents, JsonLayout::Document)
     } else if documents.is_empty() {

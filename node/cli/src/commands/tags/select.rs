@@ -12,7 +12,7 @@ use crate::error::CliError;
 use crate::output::prompt;
 use crate::output::reading::{Reading, bad_response};
 use crate::output::value;
-use crate::output::{JsonLayout, Output, note};
+use crate::output::{JsonLayout, note};
 use labkeeper_host::clock;
 use labkeeper_model::{ErrorCode, Timestamp, Value};
 use labkeeper_proto::convert::value_opt;
@@ -74,9 +74,7 @@ struct SelectJson {
 /// responds.
 pub(crate) async fn run(args: SelectArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     let actor = args.client.actor();
 
     if let Some(id) = args.drop {

@@ -13,7 +13,7 @@ use super::typed_value;
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs};
 use crate::error::CliError;
-use crate::output::{Output, note};
+use crate::output::note;
 use labkeeper_model::{CommandState, WaitLevel};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::command_service_client::CommandServiceClient;
@@ -73,9 +73,7 @@ pub(crate) struct SetArgs {
 /// Fails if the command is rejected, does not reach the wait level in time, or no node responds.
 pub(crate) async fn run(args: SetArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     let waits_for_device =
         args.is_wait_default && output.is_interactive() && std::io::stdin().is_terminal();
     let level = if waits_for_device {

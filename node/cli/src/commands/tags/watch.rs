@@ -47,9 +47,7 @@ pub(crate) struct WatchArgs {
 pub(crate) async fn run(args: WatchArgs) -> Result<(), CliError> {
     check_selectors(&args.selectors)?;
     let client = Client::new(&args.client)?;
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     let mut view = WatchView::new(output);
     view.typed = (!args.all).then(|| args.selectors.clone());
 

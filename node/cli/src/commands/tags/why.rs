@@ -5,7 +5,7 @@ use super::interlocks::service;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::commands::cluster::status;
 use crate::error::CliError;
-use crate::output::{JsonLayout, Output};
+use crate::output::JsonLayout;
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::access_service_client::AccessServiceClient;
@@ -145,9 +145,7 @@ pub(crate) async fn run(args: WhyArgs) -> Result<(), CliError> {
         .await
         .unwrap_or_else(|| args.client.actor());
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         return output.json(
             &WhyJson {

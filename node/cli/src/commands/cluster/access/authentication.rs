@@ -7,7 +7,7 @@ use crate::client::{Client, ClientArgs};
 use crate::error::CliError;
 use crate::output::loss::{LossArgs, send_checked};
 use crate::output::terminal;
-use crate::output::{Output, columns, note, row};
+use crate::output::{columns, note, row};
 use labkeeper_proto::v1;
 use serde_json::{Value, json};
 
@@ -49,9 +49,7 @@ enum AccessCommand {
 /// Runs the command.
 pub(crate) async fn run(args: AccessArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
 
     let request = match args.command.unwrap_or(AccessCommand::Status) {
         AccessCommand::Status => {

@@ -15,7 +15,7 @@ use crate::client::{Client, ClientArgs};
 use crate::commands::cluster::long_timeout_client;
 use crate::error::CliError;
 use crate::output::prompt;
-use crate::output::{Output, columns, note, row};
+use crate::output::{columns, note, row};
 use labkeeper_keys::Ca;
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
@@ -91,7 +91,7 @@ pub(crate) async fn login(args: LoginArgs) -> Result<(), CliError> {
     let user = identity.name.clone();
     let file = credentials::save(SiteCredentials {
         id,
-        endpoints: args.client.endpoint,
+        endpoints: args.client.endpoint.clone(),
         ca: ca.pem(),
         user,
         token,
@@ -109,13 +109,7 @@ pub(crate) async fn login(args: LoginArgs) -> Result<(), CliError> {
         format_grants(&identity),
         file.display()
     );
-    print_result(
-        Output {
-            json: args.client.json,
-        },
-        &to_json(&identity),
-        text,
-    )
+    print_result(args.client.output(), &to_json(&identity), text)
 }
 
 async fn begin_session(
@@ -188,9 +182,7 @@ fn verify_ca(trust: &Trust, endpoint: &str, ca: &Ca, given: Option<&str>) -> Res
 /// Fails if no node responds. The token is then kept for another attempt.
 pub(crate) async fn logout(args: LogoutArgs) -> Result<(), CliError> {
     let mut client = Client::new(&args.client)?;
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     client.trust.token = None;
 
     let trust = &client.trust;
@@ -285,7 +277,7 @@ pub(crate) async fn whoami(args: &ClientArgs) -> Result<(), CliError> {
         .map(|(key, field)| row([key, field]))
         .collect();
     print_result(
-        Output { json: args.json },
+        args.output(),
         &to_json(&identity),
         columns(&rows).join("\n"),
     )

@@ -129,12 +129,7 @@ pub(crate) async fn run(args: OidcArgs) -> Result<(), CliError> {
     }
 
     let settings = get_settings(&client).await?;
-    print_settings(
-        Output {
-            json: args.client.json,
-        },
-        &settings,
-    )
+    print_settings(args.client.output(), &settings)
 }
 
 async fn call<T>(

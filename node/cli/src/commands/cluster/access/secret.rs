@@ -5,7 +5,6 @@ use super::{call_at_most_once, call_idempotent, parse_name, prepare_confidential
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs};
 use crate::error::CliError;
-use crate::output::Output;
 use crate::output::prompt;
 use labkeeper_proto::v1;
 use serde_json::json;
@@ -42,9 +41,7 @@ struct SecretNameArgs {
 /// Runs the command.
 pub(crate) async fn run(args: SecretArgs) -> Result<(), CliError> {
     let mut client = Client::new(&args.client)?;
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
 
     match args.command.unwrap_or(SecretCommand::Ls) {
         SecretCommand::Ls => {

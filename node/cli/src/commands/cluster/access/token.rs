@@ -70,9 +70,7 @@ struct RevokeArgs {
 /// Runs the command.
 pub(crate) async fn run(args: TokenArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
 
     match args.command.unwrap_or(TokenCommand::Ls) {
         TokenCommand::Ls => {

@@ -77,9 +77,7 @@ struct GrantArgs {
 /// Runs the command.
 pub(crate) async fn run(args: UserArgs) -> Result<(), CliError> {
     let mut client = long_timeout_client(&args.client)?;
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
 
     match args.command.unwrap_or(UserCommand::Ls) {
         UserCommand::Ls => list(&client, output).await,

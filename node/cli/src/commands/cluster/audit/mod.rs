@@ -113,9 +113,7 @@ async fn ls(args: &LsArgs) -> Result<(), CliError> {
     }
 
     let mut rows = chain_rows(page);
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.is_interactive() {
         rows = rows.into_iter().map(AuditRow::with_short_ids).collect();
     }

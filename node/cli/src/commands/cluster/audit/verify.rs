@@ -7,7 +7,7 @@ use super::{Pages, VerifyArgs};
 use crate::client::Client;
 use crate::client::connection::is_socket;
 use crate::error::CliError;
-use crate::output::{JsonLayout, Output, note};
+use crate::output::{JsonLayout, note};
 use labkeeper_audit::BLOCK_ENTRIES;
 use labkeeper_machine::{AUDIT_MAX, chain};
 use labkeeper_model::ErrorCode;
@@ -91,9 +91,7 @@ impl VerifyResult {
 
 /// Runs the command.
 pub(super) async fn run(args: &VerifyArgs) -> Result<(), CliError> {
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     let results = match &args.file {
         Some(file) => vec![verify_file(file, args.from)?],
         None => verify_all_nodes(&Client::new(&args.client)?, args.from).await?,

@@ -14,7 +14,7 @@ use crate::client::connection;
 use crate::client::trust::Trust;
 use crate::commands::host::node::NodeData;
 use crate::error::CliError;
-use crate::output::{JsonLayout, Output, note};
+use crate::output::{JsonLayout, note};
 use futures::future::join_all;
 use labkeeper_config::NodeConfig;
 use labkeeper_machine::ownership::reaches;
@@ -137,7 +137,7 @@ async fn write_recovered_site(
     let site_id = uuid_text(site_id);
     let held = state.held_tags().count();
     let old_data = old_data.map(|old_data| old_data.display().to_string());
-    let output = Output { json: args.json };
+    let output = args.output();
     if output.json {
         return output
             .json(&json!({ "node": node.name.as_str(), "site_id": site_id, "held": held, "kept": old_data }), JsonLayout::Document);

@@ -17,7 +17,7 @@ use crate::error::CliError;
 use crate::output::consent::Consent;
 use crate::output::loss::LossArgs;
 use crate::output::value;
-use crate::output::{JsonLayout, Output, note};
+use crate::output::{JsonLayout, note};
 use labkeeper_config::NodeConfig;
 use labkeeper_host::clock;
 use labkeeper_machine::{FeatureLevel, NodeInfo, RecoverySource, STALE_AFTER};
@@ -280,7 +280,7 @@ fn print_log_end(
     end: v1::GetLogEndResponse,
     args: &ClientArgs,
 ) -> Result<(), CliError> {
-    let output = Output { json: args.json };
+    let output = args.output();
     if output.json {
         let time = value::time(Timestamp::from_millis(end.time_unix_ms));
         return output

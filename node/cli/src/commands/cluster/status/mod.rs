@@ -13,7 +13,7 @@ pub(crate) use text::{describe_takeover, text};
 use crate::client::failure::Failure;
 use crate::client::{Client, ClientArgs, RESPONSE_BYTES_MAX, Retry};
 use crate::error::CliError;
-use crate::output::{JsonLayout, Output};
+use crate::output::JsonLayout;
 use json::StatusJson;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::cluster_service_client::ClusterServiceClient;
@@ -32,9 +32,7 @@ pub(crate) struct StatusArgs {
 /// Runs the command.
 pub(crate) async fn run(args: &StatusArgs) -> Result<(), CliError> {
     let status = request_status(&Client::new(&args.client)?, args.why).await?;
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         output.json(&StatusJson::try_from(status)?, JsonLayout::Document)
     } else {

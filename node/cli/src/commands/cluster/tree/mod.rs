@@ -80,9 +80,7 @@ pub(crate) async fn run(args: TreeArgs) -> Result<(), CliError> {
         None => {
             let client = Client::new(&args.client)?;
             let node = args.node.unwrap_or_default();
-            let output = Output {
-                json: args.client.json,
-            };
+            let output = args.client.output();
             if args.follow {
                 follow(&client, node, output).await
             } else {
@@ -177,9 +175,7 @@ async fn control_task(
         })
         .await?;
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         let child = response
             .child

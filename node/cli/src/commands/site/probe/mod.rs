@@ -166,9 +166,7 @@ impl ProbeArgs {
     }
 
     const fn output(&self) -> Output {
-        Output {
-            json: self.client.json,
-        }
+        self.client.output()
     }
 }
 

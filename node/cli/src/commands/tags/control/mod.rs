@@ -122,9 +122,7 @@ async fn list(args: &LsArgs) -> Result<(), CliError> {
             .await?,
     );
 
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
     if output.json {
         return output.json(&list, JsonLayout::Document);
     }
@@ -160,9 +158,7 @@ fn cells(control: &ControlJson) -> Vec<String> {
 
 async fn take(args: &TakeArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
-    let output = Output {
-        json: args.client.json,
-    };
+    let output = args.client.output();
 
     let duration = args.hold.unwrap_or(if args.keep {
         DURATION_WITH_RENEWAL
@@ -226,9 +222,7 @@ async fn run_operation(
         .held;
 
     print_result(
-        Output {
-            json: args.client.json,
-        },
+        args.client.output(),
         held,
         &format!("control of {} was {verb}", args.scope),
     )
