@@ -249,8 +249,8 @@ impl Machine {
         let raised = alarm.raised;
         self.record_segments(id, &mut alarm, was_active);
 
-        let segments = self.alarm_segments(id, &alarm);
         for row in rows {
+            let segments = self.alarm_segments(id, &alarm);
             self.notifications
                 .update_repeats(&context, id, &alarm, row.announced);
             self.notifications

@@ -413,10 +413,11 @@ impl Machine {
         let unopened_by = |node: NodeId| unopened.get(&node).into_iter().flat_map(BTreeMap::keys);
         let by_owner: BTreeSet<&Name> = ownership.owner.into_iter().flat_map(unopened_by).collect();
 
+        let context = self.context();
         let nodes = self.nodes.iter().map(|(id, node)| NodeView {
             id: *id,
             is_home: home == Some(&node.name),
-            alive_since: self.sessions.alive_since(&self.context(), *id),
+            alive_since: self.sessions.alive_since(&context, *id),
             draining: self.nodes.is_draining(*id),
             is_stalled: self.stall_cause(*id).is_some(),
             in_reach: reaches(node, segment),
