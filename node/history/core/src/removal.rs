@@ -147,16 +147,19 @@ impl<'c> Removals<'c> {
 /// cannot take those back.
 pub(crate) fn corrected_hours(recorded: &Rows, period: &Range<i64>) -> impl Iterator<Item = i64> {
     let start_ms = period.start.div_euclid(HOUR_MS) * HOUR_MS;
-    let rows = recorded.within(&(start_ms..period.end));
 
-    // An import that lasts until a recording starts hands on its value one millisecond later.
-    let handed_on = recorded.within(&(period.end + 1..period.end + 2));
-    let rollups = recorded
-        .rollups
-        .range(rows)
-        .chain(recorded.rollups.range(handed_on));
+    // A recording takes over the value at its start, but its first rollup begins one millisecond
+    // later. The period reaches that start if it includes it, or ends there.
+    let rows = recorded.within(&(start_ms..period.end + 2));
+    let rollups = recorded.rollups.range(rows);
     let corrected = rollups.filter(|(_, rollup)| rollup.has_imports);
-    corrected.map(|(row, _)| recorded.time_ms[*row].div_euclid(HOUR_MS))
+    let starts_ms = corrected.map(|(row, _)| recorded.time_ms[*row]);
+
+    // A rollup that begins with its hour only continues a recording.
+    let is_reached = |time_ms: &i64| *time_ms < period.end || time_ms % HOUR_MS != 0;
+    starts_ms
+        .filter(is_reached)
+        .map(|time_ms| time_ms.div_euclid(HOUR_MS))
 }
 
 /// What a removal takes back of one tag.

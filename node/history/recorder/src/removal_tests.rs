@@ -106,6 +106,24 @@ fn removal_of_a_sample_at_the_end_of_a_recording_leaves_its_hour_good() {
 }
 
 #[test]
+fn removal_finds_the_value_that_an_import_has_handed_to_a_recording() {
+    let start = DAY + 600;
+    let disks = Disks::default();
+    let mut node = TestNode::start(&disks.samples, start).expect("disk space");
+    let recording = node.record(1, start);
+    record_seconds(&mut node, &recording, start + 5..start + 20);
+
+    let batch = import_batch([(start, 600.0)].into_iter());
+    import(&mut node, 3 * DAY, batch);
+    disks.compact(&node, 4 * DAY, 400);
+
+    let mut node = disks.without_samples(40 * DAY);
+    let effect = remove_all(&mut node, 40 * DAY);
+    assert_eq!(effect.corrected_hours.len(), 1);
+    assert_eq!(first_quality(&node), "uncertain:source");
+}
+
+#[test]
 fn removal_finds_a_single_correction_among_the_samples_of_another_tag() {
     let mut batch = import_batch(
         [DAY + 5, DAY + 1, DAY + 9]
