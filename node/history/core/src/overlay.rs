@@ -409,13 +409,8 @@ fn cover_gaps(part: &TagPart<'_>, gaps: &mut GapSet) -> Extent {
             gaps.within(time_ms - 1..time_ms).next().is_some()
                 || gaps.within(time_ms..time_ms + 1).next().is_some()
         };
-        // A merged file can also have chunks that were resolved together with the recording.
-        let is_unresolved = |time_ms: i64| {
-            let mut chunks = chunks_with_tag(part).filter(|chunk| chunk.span.inputs.is_none());
-            chunks.any(|chunk| (chunk.from_ms..=chunk.to_ms).contains(&time_ms))
-        };
-        let corrected_ms = uncovered_sample_times(part, &extent.gaps)
-            .filter(|time_ms| !is_in_gap(*time_ms) && is_unresolved(*time_ms));
+        let corrected_ms =
+            uncovered_sample_times(part, &extent.gaps).filter(|time_ms| !is_in_gap(*time_ms));
         let hours: Vec<i64> = corrected_ms
             .map(|time_ms| time_ms.div_euclid(HOUR_MS))
             .collect();

@@ -104,11 +104,23 @@ struct RankedChunk {
     source: usize,
     /// The chunk's position in its source.
     index: usize,
+    /// Whether it is an import whose rollups were built together with the recording.
+    is_resolved: bool,
+}
+
+impl RankedChunk {
+    /// Returns what all chunks of a layer have in common.
+    const fn layer_kind(&self) -> (usize, bool) {
+        (self.source, self.is_resolved)
+    }
 }
 
 /// Splits the selected chunks of each source into layers, each given as a selection mask. No
 /// selected chunk of another source ranks between two chunks of a layer. Whole layers can therefore
 /// be overlaid in the order of their first chunks. A source is usually a single layer.
+///
+/// Imported rollups with [`ChunkSpan::inputs`] never share a layer with those without. The former
+/// are added to the recording and the latter may correct it, so a query must tell their rows apart.
 pub fn split_into_layers(sources: &[Vec<&ChunkSpan>]) -> Vec<Vec<Vec<bool>>> {
     let mut chunks = vec![];
     for (source, (spans, selected)) in sources.iter().zip(select_copies(sources)).enumerate() {
@@ -119,23 +131,26 @@ pub fn split_into_layers(sources: &[Vec<&ChunkSpan>]) -> Vec<Vec<Vec<bool>>> {
                     key: span.key(),
                     source,
                     index,
+                    is_resolved: span.is_imported() && span.inputs.is_some(),
                 });
             }
         }
     }
     chunks.sort();
 
-    // A layer ranks by its oldest chunk. For a day with imports from several sources, that chunk
+    // A layer ranks by its oldest chunk. For a day with imports in several layers, that chunk
     // must be of the same day.
     let shared_days: BTreeSet<Option<i64>> = chunks
         .windows(2)
-        .filter(|pair| pair[0].import_day == pair[1].import_day && pair[0].source != pair[1].source)
+        .filter(|pair| pair[0].import_day == pair[1].import_day)
+        .filter(|pair| pair[0].layer_kind() != pair[1].layer_kind())
         .map(|pair| pair[0].import_day)
         .collect();
     let is_same_layer = |one: &RankedChunk, next: &RankedChunk| {
         let has_shared_day =
             shared_days.contains(&one.import_day) || shared_days.contains(&next.import_day);
-        one.source == next.source && (one.import_day == next.import_day || !has_shared_day)
+        one.layer_kind() == next.layer_kind()
+            && (one.import_day == next.import_day || !has_shared_day)
     };
 
     let mut layers = vec![vec![]; sources.len()];

@@ -1,6 +1,6 @@
 //! Imports into hours of which only the rollups remain.
 
-use crate::fixture::{ALL, TestNode, import, import_batch, level};
+use crate::fixture::{ALL, TestNode, import, import_batch, level, record_seconds};
 use labkeeper_disk::simulated::SimulatedDisk;
 use labkeeper_history::files::Tier;
 use labkeeper_history::gap::Gap;
@@ -362,4 +362,33 @@ fn last_sample_before_a_pause_makes_its_hour_uncertain() {
 
     let node = node_with_rollups(&hours, BEFORE_MERGE);
     assert_eq!(hours_of(&node)[1], "10.0 in 10..20 uncertain:source");
+}
+
+#[test]
+fn pause_of_a_later_import_leaves_the_last_sample_of_an_earlier_one_good() {
+    let hours = SimulatedDisk::default();
+    let disk = SimulatedDisk::default();
+    let mut node = TestNode::start(&disk, 3_600).expect("disk space");
+    let recording = node.record(1, 3_600);
+    record_seconds(&mut node, &recording, 3_600..3_620);
+    import(&mut node, 3 * DAY, batch((50..=60, 20.0)));
+    node.compact_with_retention(&disk, &hours, 3 * DAY + 700, 1)
+        .expect("disk space");
+
+    // The other tag has no pause, so all samples are in one chunk.
+    let mut with_pause = batch((0..=170, 30.0));
+    with_pause.tags.push(TagHeader {
+        number: 1,
+        tag: "bank/supply".into(),
+        ..with_pause.tags[0].clone()
+    });
+    for sample in &mut with_pause.samples[10..] {
+        sample.tag = 1;
+    }
+    import_batch_expired(&hours, 4, with_pause);
+
+    for day in [BEFORE_MERGE, AFTER_MERGE] {
+        let qualities = qualities(&node_with_rollups(&hours, day));
+        assert_eq!(qualities, ["mm good"; 4], "on day {day}");
+    }
 }
