@@ -10,6 +10,7 @@
 //!   chunk  0  7  1200  1800  1797763977000  …       table, epoch, first record, record after the last, from, to;
 //!                                                   in resolved rollups also the checksum of their inputs
 //!   loss   1797763980000  …                         a loss in that chunk: from, to, reason, samples, and its tag if it has one
+//!   instants  adc/a  1797763980000,…                a tag in that chunk, and the times of its imported samples in the losses
 //!   removal  1797763980000  …                       what that chunk takes back of earlier imports: from, to, tag
 //!   ends   adc/a,adc/b  1201:1797763977950,…        tags with blocks in that chunk; each record with the time of their last sample
 //!   tag    600  0  f32  chiller-1/outlet  degC  60000     rows, tables, type, name, unit, maximum sample interval in ms;
@@ -189,6 +190,7 @@ impl FileFooter {
                 from_ms,
                 to_ms,
                 losses,
+                instants_ms,
                 block_ends,
                 removals,
                 inputs,
@@ -217,6 +219,10 @@ impl FileFooter {
                     "loss\t{from_ms}\t{to_ms}\t{}\t{samples}{tag}",
                     reason.as_str()
                 );
+            }
+            for (tag, times_ms) in instants_ms {
+                let times_ms: Vec<String> = times_ms.iter().map(i64::to_string).collect();
+                let _ = writeln!(text, "instants\t{tag}\t{}", times_ms.join(","));
             }
             for RemovedPeriod {
                 tag,
@@ -278,6 +284,12 @@ impl FileFooter {
                         tag,
                     };
                     footer.chunks.last_mut()?.1.losses.push(loss);
+                }
+                ["instants", tag, times_ms, ..] => {
+                    let times_ms = times_ms.split(',').map(|time_ms| time_ms.parse().ok());
+                    let times_ms = times_ms.collect::<Option<Vec<i64>>>()?;
+                    let (_, span) = footer.chunks.last_mut()?;
+                    span.instants_ms.insert(tag.to_owned(), times_ms);
                 }
                 ["removal", from_ms, to_ms, tag, ..] => {
                     footer.chunks.last_mut()?.1.removals.push(RemovedPeriod {
@@ -420,6 +432,10 @@ mod tests {
             ),
             (Some(2), with_blocks)
         );
+        let with_instants = text.replace("\ntag", "\ninstants\tadc/a\t5,6\ntag");
+        let footer = FileFooter::from_text(&with_instants).expect("a valid footer");
+        assert_eq!(footer.chunks[0].1.instants_ms["adc/a"], [5, 6]);
+        assert_eq!(footer.to_text(), with_instants);
         let merged = text.replace("table", "origins\t45120\t1143\ntable");
         let footer = FileFooter::from_text(&merged).expect("a valid footer");
         assert_eq!(

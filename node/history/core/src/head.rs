@@ -594,7 +594,10 @@ impl Chunk {
             RecordBody::Coverage(periods) => {
                 let time = self.span.from_ms..self.span.to_ms;
                 self.declared.add(&periods);
-                self.span.losses = self.declared.gaps(&self.table.header.tags, time);
+
+                let tags = &self.table.header.tags;
+                self.span.instants_ms = self.declared.instants_ms(tags, time.end);
+                self.span.losses = self.declared.gaps(tags, time);
                 0
             }
             RecordBody::Removal(periods) => {

@@ -152,7 +152,8 @@ fn split_into_days(period: &TagPeriod) -> impl Iterator<Item = TagPeriod> {
     })
 }
 
-/// The periods that the records of one chunk have declared, by the number of their tag.
+/// The periods that the records of one chunk have declared, by the number of their tag. An empty
+/// period is a single sample.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DeclaredPeriods(BTreeMap<u32, Vec<Range<i64>>>);
 
@@ -161,11 +162,33 @@ impl DeclaredPeriods {
         for period in periods {
             let of_tag = self.0.entry(period.tag).or_default();
             match of_tag.last_mut() {
-                _ if period.from_ms >= period.to_ms => {}
+                _ if period.from_ms > period.to_ms => {}
                 Some(last) if period.from_ms <= last.end => last.end = last.end.max(period.to_ms),
                 _ => of_tag.push(period.from_ms..period.to_ms),
             }
         }
+    }
+
+    /// Returns the times of the samples that lie in the [gaps](Self::gaps), by "device/tag". These are
+    /// the single samples, and the last one before each pause.
+    pub(crate) fn instants_ms(
+        &self,
+        tags: &[TagHeader],
+        chunk_end_ms: i64,
+    ) -> BTreeMap<String, Vec<i64>> {
+        let mut instants_ms = BTreeMap::new();
+        for header in tags {
+            let declared = self.0.get(&header.number).into_iter().flatten();
+            let times_ms: Vec<i64> = declared
+                .filter(|period| period.is_empty() || period.end < chunk_end_ms)
+                .map(|period| period.end)
+                .collect();
+
+            if !times_ms.is_empty() {
+                instants_ms.insert(header.tag.clone(), times_ms);
+            }
+        }
+        instants_ms
     }
 
     /// Returns the rest of the chunk's time for each tag.
@@ -173,6 +196,7 @@ impl DeclaredPeriods {
         let mut gaps = vec![];
         for header in tags {
             let declared = self.0.get(&header.number).into_iter().flatten().cloned();
+            let declared = declared.filter(|period| !period.is_empty());
             let mut from_ms = chunk.start;
             // A chunk of one instant has no time left over, but only some tags have a sample in it.
             let is_absent = !self.0.contains_key(&header.number);

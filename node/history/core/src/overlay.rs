@@ -162,6 +162,7 @@ fn outdated_hours(
     for part in imported {
         for chunk in chunks_with_tag(part).filter(|chunk| chunk.span.inputs.is_some()) {
             let hours = overlapping_hours(&chunk, gaps).into_iter();
+            let hours = hours.chain(hours_of_instants(&chunk, gaps));
             expected.extend(hours.map(|hour| (hour, chunk.span.inputs)));
         }
 
@@ -202,6 +203,22 @@ fn overlapping_hours(chunk: &ChunkInfo<'_>, gaps: &GapSet) -> Vec<i64> {
     let without_data = gaps.periods_within(period.clone());
     let without_data = without_data.iter().map(|gap| gap.start + 1..gap.end);
     hours_outside_gaps(period, without_data.chain(chunk.pauses()))
+}
+
+/// Returns the hours in which a chunk has a sample within its own pauses, but in none of the gaps.
+/// The chunk's rollups lack such a sample, because it belongs to those of the recording.
+fn hours_of_instants(chunk: &ChunkInfo<'_>, gaps: &GapSet) -> Vec<i64> {
+    let is_in_gap = |time_ms: i64| {
+        let periods = gaps.periods_within(time_ms..time_ms + 1);
+        periods
+            .iter()
+            .any(|gap| gap.start < time_ms && time_ms < gap.end)
+    };
+
+    let corrected_ms = chunk.instants_ms().filter(|time_ms| !is_in_gap(*time_ms));
+    corrected_ms
+        .map(|time_ms| time_ms.div_euclid(HOUR_MS))
+        .collect()
 }
 
 /// Splits runs that are interleaved, so that each ends before the next one begins. Of two samples

@@ -108,6 +108,13 @@ impl ChunkInfo<'_> {
         let losses = self.span.losses_of(self.tag);
         losses.map(|loss| loss.from_ms..loss.to_ms + i64::from(loss.to_ms == self.span.to_ms))
     }
+
+    /// Returns the times of the tag's imported samples that lie in its pauses, and were not removed.
+    pub(crate) fn instants_ms(&self) -> impl Iterator<Item = i64> {
+        let period = self.from_ms..self.to_ms + i64::from(self.to_ms == self.span.to_ms);
+        let all = self.span.instants_ms.get(self.tag).into_iter().flatten();
+        all.copied().filter(move |time_ms| period.contains(time_ms))
+    }
 }
 
 /// Samples from one source that have the same unit and type.

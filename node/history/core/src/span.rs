@@ -25,6 +25,9 @@ pub struct ChunkSpan {
     pub to_ms: i64,
     /// The periods in which samples are missing.
     pub losses: Vec<Loss>,
+    /// The times of the imported samples whose value does not hold, by "device/tag". They lie in the
+    /// losses, which therefore do not show them.
+    pub instants_ms: BTreeMap<String, Vec<i64>>,
     pub block_ends: BlockEnds,
     /// What this chunk takes back of earlier imports, sorted by tag. Such a chunk has no samples.
     pub removals: Vec<RemovedPeriod>,
@@ -44,6 +47,7 @@ impl ChunkSpan {
     pub fn without_block_ends(&self) -> Self {
         Self {
             losses: self.losses.clone(),
+            instants_ms: self.instants_ms.clone(),
             removals: self.removals.clone(),
             block_ends: BlockEnds::default(),
             ..*self

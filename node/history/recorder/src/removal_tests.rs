@@ -18,9 +18,13 @@ const DAY: u64 = 86_400;
 
 /// Returns a node with 20 seconds of recording on the second day.
 fn recorded(disks: &Disks) -> TestNode {
-    let mut node = TestNode::start(&disks.samples, DAY).expect("disk space");
-    let recording = node.record(1, DAY);
-    record_seconds(&mut node, &recording, DAY..DAY + 20);
+    recorded_from(disks, DAY)
+}
+
+fn recorded_from(disks: &Disks, start: u64) -> TestNode {
+    let mut node = TestNode::start(&disks.samples, start).expect("disk space");
+    let recording = node.record(1, start);
+    record_seconds(&mut node, &recording, start..start + 20);
     node
 }
 
@@ -123,35 +127,37 @@ fn removal_finds_the_value_that_an_import_has_handed_to_a_recording() {
     assert_eq!(first_quality(&node), "uncertain:source");
 }
 
-#[test]
-fn removal_finds_a_single_correction_among_the_samples_of_another_tag() {
-    let mut batch = import_batch(
-        [DAY + 5, DAY + 1, DAY + 9]
-            .map(|at| (at, 600.0))
-            .into_iter(),
-    );
+/// Returns a batch with samples of the level and of another tag, at these seconds.
+fn beside_another_tag(level: &[u64], other: &[u64]) -> ImportBatch {
+    let mut batch = import_batch(level.iter().chain(other).map(|at| (*at, 600.0)));
     batch.tags.push(TagHeader {
         number: 1,
         tag: "bank/supply".into(),
         ..batch.tags[0].clone()
     });
-    for sample in &mut batch.samples[1..] {
+    for sample in &mut batch.samples[level.len()..] {
         sample.tag = 1;
     }
-
-    assert_eq!(remove_after_expiry(batch), (1, "uncertain:source"));
+    batch
 }
 
 #[test]
-fn rollup_is_uncertain_if_only_another_node_could_build_the_correction_into_it() {
+fn removal_finds_a_single_correction_among_the_samples_of_another_tag() {
+    let batch = beside_another_tag(&[DAY + 5], &[DAY + 1, DAY + 9]);
+    assert_eq!(remove_after_expiry(batch), (1, "uncertain:source"));
+}
+
+/// Returns the quality of a recording that begins at `start`, at a node that has only its rollup.
+/// Another node still had the samples, and has built the import into its own rollups.
+fn quality_with_shorter_keep(start: u64, batch: ImportBatch) -> &'static str {
     let short = Disks::default();
-    short.compact(&recorded(&short), 2 * DAY + 4_000, 400);
+    short.compact(&recorded_from(&short, start), 2 * DAY + 4_000, 400);
     let short = short.without_samples(40 * DAY);
     assert_eq!(first_quality(&short), "good");
 
     let long = Disks::default();
-    let mut node = recorded(&long);
-    correct(&mut node);
+    let mut node = recorded_from(&long, start);
+    import(&mut node, 3 * DAY, batch);
     long.compact(&node, 4 * DAY, 400);
 
     let names = long.hours.names().expect("a list");
@@ -164,7 +170,35 @@ fn rollup_is_uncertain_if_only_another_node_could_build_the_correction_into_it()
         .recorder
         .store_file(Tier::Hours, "cryo+imported", 0, bytes);
     stored.expect("disk space");
-    assert_eq!(first_quality(&short), "uncertain:source");
+
+    let rows = rows(&short);
+    let row = rows.first_row_from(at(start).1.as_millis());
+    rows.quality_byte[row].quality().as_str()
+}
+
+#[test]
+fn rollup_is_uncertain_if_only_another_node_could_build_the_correction_into_it() {
+    let batch = import_batch([(DAY + 5, 600.0)].into_iter());
+    assert_eq!(quality_with_shorter_keep(DAY, batch), "uncertain:source");
+}
+
+#[test]
+fn node_with_a_shorter_keep_finds_a_correction_whose_value_does_not_hold() {
+    let hour = DAY + 3_600;
+    let qualities = [
+        // One sample within the chunk, at its start and at its end.
+        beside_another_tag(&[hour + 5], &[hour + 1, hour + 9]),
+        beside_another_tag(&[hour + 5], &[hour + 5, hour + 9]),
+        beside_another_tag(&[hour + 5], &[hour + 1, hour + 5]),
+        // The last sample before a pause is the only one in its hour.
+        beside_another_tag(&[hour - 60, hour], &[hour - 60, hour + 9]),
+        // Only the other tag overlaps the recording.
+        beside_another_tag(&[hour + 60], &[hour + 1, hour + 90]),
+    ]
+    .map(|batch| quality_with_shorter_keep(hour, batch));
+
+    assert_eq!(qualities[..4], ["uncertain:source"; 4]);
+    assert_eq!(qualities[4], "good");
 }
 
 #[test]
