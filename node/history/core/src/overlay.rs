@@ -168,7 +168,7 @@ fn outdated_hours(
 
         for (period, inputs) in &part.removed {
             let pieces = recorded.iter().flat_map(|part| &part.pieces);
-            let hours = pieces.flat_map(|piece| corrected_hours(&piece.rows, period));
+            let hours = pieces.flat_map(|piece| corrected_hours(&piece.rows, gaps, period));
             expected.extend(hours.map(|hour| (hour, *inputs)));
         }
     }

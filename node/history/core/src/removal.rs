@@ -12,6 +12,7 @@
 //! take back.
 
 use crate::files::day_of;
+use crate::gap_set::GapSet;
 use crate::query::{ChunkInfo, QueryResult, TagPart};
 use crate::record::RemovedPeriod;
 use crate::rollup_overlay::hours_outside_gaps;
@@ -143,20 +144,35 @@ impl<'c> Removals<'c> {
     }
 }
 
+/// Returns the part of a recording that shows which of its rollups a removed period reaches.
+///
+/// A recording takes over the value at its start, but its first rollup begins one millisecond
+/// later. The period reaches that start if it includes it, or ends there. The gap before the start
+/// tells it from a recording that continues.
+pub const fn period_of_corrections(removed: &Range<i64>) -> Range<i64> {
+    removed.start - 1..removed.end + 2
+}
+
 /// Returns the hours that reach into a period, and have imports in their recorded rollups. A removal
-/// cannot take those back.
-pub(crate) fn corrected_hours(recorded: &Rows, period: &Range<i64>) -> impl Iterator<Item = i64> {
+/// cannot take those back. `gaps` are those of the recording.
+pub(crate) fn corrected_hours(
+    recorded: &Rows,
+    gaps: &GapSet,
+    period: &Range<i64>,
+) -> impl Iterator<Item = i64> {
     let start_ms = period.start.div_euclid(HOUR_MS) * HOUR_MS;
 
-    // A recording takes over the value at its start, but its first rollup begins one millisecond
-    // later. The period reaches that start if it includes it, or ends there.
-    let rows = recorded.within(&(start_ms..period.end + 2));
+    let rows = recorded.within(&(start_ms..period_of_corrections(period).end));
     let rollups = recorded.rollups.range(rows);
     let corrected = rollups.filter(|(_, rollup)| rollup.has_imports);
     let starts_ms = corrected.map(|(row, _)| recorded.time_ms[*row]);
 
-    // A rollup that begins with its hour only continues a recording.
-    let is_reached = |time_ms: &i64| *time_ms < period.end || time_ms % HOUR_MS != 0;
+    // A rollup that begins with its hour only continues a recording, unless a gap has just ended.
+    let is_first = move |time_ms: i64| {
+        let mut earlier = gaps.within(time_ms - 2..time_ms - 1);
+        time_ms % HOUR_MS != 0 || earlier.any(|gap| gap.to_ms == time_ms - 1)
+    };
+    let is_reached = move |time_ms: &i64| *time_ms < period.end || is_first(*time_ms);
     starts_ms
         .filter(is_reached)
         .map(|time_ms| time_ms.div_euclid(HOUR_MS))
@@ -194,7 +210,7 @@ impl RemovalEffect {
     }
 
     /// Adds the hours of a chunk whose recorded rollups include imports. `recorded` has the expired
-    /// history of the period.
+    /// history of the [`period_of_corrections`].
     pub fn find_corrections(
         &mut self,
         chunk: &ChunkInfo<'_>,
@@ -202,9 +218,10 @@ impl RemovalEffect {
         period: &Range<i64>,
     ) {
         let covered = chunk.from_ms.max(period.start)..(chunk.to_ms + 1).min(period.end);
+        let gaps = GapSet::new(recorded.gaps.clone());
         for run in &recorded.runs {
             self.corrected_hours
-                .extend(corrected_hours(&run.rows, &covered));
+                .extend(corrected_hours(&run.rows, &gaps, &covered));
         }
     }
 }

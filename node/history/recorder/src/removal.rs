@@ -8,7 +8,7 @@ use labkeeper_history::files::{DAY_MS, Tier, day_of};
 use labkeeper_history::import::import_segment;
 use labkeeper_history::query::{QueryContext, QueryResult, TagPart, build_result};
 use labkeeper_history::record::RemovedPeriod;
-use labkeeper_history::removal::RemovalEffect;
+use labkeeper_history::removal::{RemovalEffect, period_of_corrections};
 use labkeeper_history::span::ChunkSpan;
 use labkeeper_history::trend::HOUR_MS;
 use labkeeper_model::Epoch;
@@ -295,7 +295,7 @@ impl Planner<'_> {
             .filter(|chunk| resolved.contains(&chunk.span.key()))
             .peekable();
         if corrections.peek().is_some() {
-            let recorded = self.read_expired(&period.tag, &time)?;
+            let recorded = self.read_expired(&period.tag, &period_of_corrections(&time))?;
             corrections.for_each(|chunk| effect.find_corrections(chunk, &recorded, &time));
         }
 

@@ -1,6 +1,8 @@
 //! Corrections and removals for days whose samples have expired. The oracle covers the other days.
 
-use crate::fixture::{ALL, TestNode, at, import, import_batch, level, record_seconds};
+use crate::fixture::{
+    ALL, TestNode, at, import, import_batch, level, record_seconds, site, stream,
+};
 use crate::held_values_tests::Disks;
 use crate::import::Batch;
 use labkeeper_disk::Folder as _;
@@ -12,7 +14,7 @@ use labkeeper_history::removal::RemovalEffect;
 use labkeeper_history::restore::Coverage;
 use labkeeper_history::rows::{Rollup, Rows};
 use labkeeper_history::trend::HOUR_MS;
-use labkeeper_model::NodeId;
+use labkeeper_model::{Moment, NodeId};
 
 const DAY: u64 = 86_400;
 
@@ -33,10 +35,14 @@ fn correct(node: &mut TestNode) {
 }
 
 fn remove_all(node: &mut TestNode, now: u64) -> RemovalEffect {
+    remove_until(node, now, 3 * DAY_MS)
+}
+
+fn remove_until(node: &mut TestNode, now: u64, to_ms: i64) -> RemovalEffect {
     let period = RemovedPeriod {
         tag: level().name(),
         from_ms: 0,
-        to_ms: 3 * DAY_MS,
+        to_ms,
     };
     let plan = node.recorder.plan_removal("cryo", vec![period], usize::MAX);
     let mut plan = plan.expect("whole hours");
@@ -125,6 +131,40 @@ fn removal_finds_the_value_that_an_import_has_handed_to_a_recording() {
     let effect = remove_all(&mut node, 40 * DAY);
     assert_eq!(effect.corrected_hours.len(), 1);
     assert_eq!(first_quality(&node), "uncertain:source");
+}
+
+/// Starts a recording `lead_ms` before the second `end`, and imports a sample for the last
+/// millisecond before `end`. Removes the imports until `end` once all samples have expired.
+/// Returns the number of hours that keep imported values, and the quality of the first rollup.
+fn remove_until_first_readings(end: u64, lead_ms: u64) -> (usize, &'static str) {
+    let disks = Disks::default();
+    let mut node = TestNode::start(&disks.samples, end - 10).expect("disk space");
+    let opened = Moment(at(end).0.0 - lead_ms * 1_000_000);
+    let recording = node
+        .recorder
+        .record(stream(1), "lab-a", "", &site(), opened);
+    record_seconds(&mut node, &recording, end + 5..end + 20);
+
+    let mut batch = import_batch([(end, 600.0)].into_iter());
+    batch.samples[0].time_ms -= 1;
+    import(&mut node, 3 * DAY, batch);
+    disks.compact(&node, 4 * DAY, 400);
+
+    let mut node = disks.without_samples(40 * DAY);
+    let effect = remove_until(&mut node, 40 * DAY, at(end).1.as_millis());
+    (effect.corrected_hours.len(), first_quality(&node))
+}
+
+#[test]
+fn removal_that_ends_at_the_first_rollup_of_a_recording_finds_it() {
+    let results = [DAY + 600, DAY + 3_600, DAY].map(|end| remove_until_first_readings(end, 1));
+    assert_eq!(results, [(1, "uncertain:source"); 3]);
+}
+
+#[test]
+fn removal_does_not_count_the_next_hour_of_a_recording() {
+    let result = remove_until_first_readings(DAY + 3_600, 5_000);
+    assert_eq!(result, (1, "uncertain:source"));
 }
 
 /// Returns a batch with samples of the level and of another tag, at these seconds.
