@@ -220,80 +220,82 @@ pub(crate) fn assemble(
         .copied()
         .collect();
     chunks.sort_by_key(|chunk| chunk.span.key());
-
-    // The time of each owner's first record. There are few owners but thousands of chunks.
-    let mut owners: Vec<(Epoch, i64)> = chunks
-        .chunk_by(|a, b| a.span.epoch == b.span.epoch)
-        .filter_map(|same_epoch| same_epoch.first())
-        .map(|first| (first.span.epoch, first.span.from_ms))
-        .collect();
-    // After the site's time was set back, a later owner starts before earlier owners. It then
-    // supersedes all of them.
-    for index in (1..owners.len()).rev() {
-        owners[index - 1].1 = owners[index - 1].1.min(owners[index].1);
-    }
-
-    let successor_start_ms = |epoch: Epoch| {
-        owners
-            .get(owners.partition_point(|(owner_epoch, _)| *owner_epoch <= epoch))
-            .map_or(i64::MAX, |(_, from_ms)| *from_ms)
-    };
-    let end_ms = |span: &ChunkSpan| span.to_ms.min(successor_start_ms(span.epoch));
-
-    let mut runs: Vec<SampleRun> = vec![];
-    let mut gaps: Vec<Gap> = vec![];
-    for (index, chunk) in chunks.iter().enumerate() {
-        let previous = index.checked_sub(1).map(|previous| chunks[previous].span);
-        // A new owner also records the setpoints that were committed since the previous owner
-        // stopped.
-        let is_missing = |gap: &Gap| !is_setpoint || gap.reason != GapReason::NoOwner;
-        // A partitioned owner keeps reporting gaps for periods that its successor has recorded.
-        let clip = |gap: Gap| Gap {
-            to_ms: gap.to_ms.min(successor_start_ms(chunk.span.epoch)),
-            ..gap
-        };
-        let widen = |gap: Gap| Gap {
-            from_ms: end_of_blocks(&chunks[..index], gap.from_ms),
-            ..gap
-        };
-
-        gaps.extend(
-            gap_before(previous.map(|span| (span, end_ms(span))), chunk, context)
-                .filter(is_missing)
-                .map(widen)
-                .map(clip),
-        );
-
-        if chunk.is_recorded {
-            let losses = chunk.span.losses_of(chunk.tag);
-            gaps.extend(
-                losses
-                    .map(|loss| gap_from_loss(loss, chunk.cause))
-                    .map(clip),
-            );
-        } else {
-            gaps.push(Gap {
-                from_ms: chunk.span.from_ms,
-                to_ms: end_ms(chunk.span),
-                reason: GapReason::NotRecorded,
-                detail: GapDetail::None,
-            });
-        }
-    }
-
-    gaps.extend(trailing_gap(
-        chunks.last().map(|last| (last.span, end_ms(last.span))),
-        context,
-    ));
+    let owners = Owners::of(&chunks);
 
     let since_ms = recorded_since_ms(imported, from_ms);
+    let mut runs = recorded_runs(parts, &owners, since_ms, to_ms);
+    let mut gaps = recorded_gaps(&chunks, &owners, context, is_setpoint);
+    if is_setpoint {
+        end_expired_gaps_at_first_row(&runs, &mut gaps);
+    }
+
+    overlay::apply(parts, imported, (from_ms, to_ms), &mut runs, &mut gaps);
+    let all_parts: Vec<&TagPart<'_>> = parts.iter().chain(imported).collect();
+    let continued_ms = continue_rollups(&all_parts, &mut runs, &gaps, to_ms);
+    overlay::drop_bad_readings(imported, &continued_ms, &mut runs);
+
+    trim_runs(&mut runs, from_ms, &gaps);
+    if is_setpoint {
+        runs.iter_mut()
+            .for_each(|run| remove_repetitions(&mut run.rows, &gaps));
+    }
+
+    let gaps = normalize_gaps(gaps, from_ms, to_ms);
+    (QueryResult { runs, gaps }, continued_ms)
+}
+
+/// The epoch of each owner, with the time from which it supersedes the earlier ones. There are few
+/// owners but thousands of chunks.
+struct Owners(Vec<(Epoch, i64)>);
+
+impl Owners {
+    /// The chunks must be sorted by their keys.
+    fn of(chunks: &[ChunkInfo<'_>]) -> Self {
+        let mut owners: Vec<(Epoch, i64)> = chunks
+            .chunk_by(|a, b| a.span.epoch == b.span.epoch)
+            .filter_map(|same_epoch| same_epoch.first())
+            .map(|first| (first.span.epoch, first.span.from_ms))
+            .collect();
+
+        // After the site's time was set back, a later owner starts before earlier owners. It then
+        // supersedes all of them.
+        for index in (1..owners.len()).rev() {
+            owners[index - 1].1 = owners[index - 1].1.min(owners[index].1);
+        }
+        Self(owners)
+    }
+
+    fn successor_start_ms(&self, epoch: Epoch) -> i64 {
+        let successor = self.0.partition_point(|(other, _)| *other <= epoch);
+        self.0
+            .get(successor)
+            .map_or(i64::MAX, |(_, from_ms)| *from_ms)
+    }
+
+    /// Returns the time until which a chunk is in effect.
+    fn end_ms(&self, span: &ChunkSpan) -> i64 {
+        span.to_ms.min(self.successor_start_ms(span.epoch))
+    }
+}
+
+/// Returns the rows before `to_ms` that no later owner supersedes. Those before `since_ms` may be
+/// incomplete.
+fn recorded_runs(
+    parts: &[TagPart<'_>],
+    owners: &Owners,
+    since_ms: i64,
+    to_ms: i64,
+) -> Vec<SampleRun> {
+    let mut runs: Vec<SampleRun> = vec![];
     for part in parts {
         let Some(last) = part.chunks.last() else {
             continue;
         };
-        let until_ms = successor_start_ms(last.span.epoch).min(to_ms);
+        let until_ms = owners.successor_start_ms(last.span.epoch).min(to_ms);
         // If a part ends before the range starts, only its last value can still be in effect.
-        let ends_before_range = end_ms(last.span) < needed_since_ms(since_ms, part.is_hourly);
+        let ends_before_range =
+            owners.end_ms(last.span) < needed_since_ms(since_ms, part.is_hourly);
+
         for TagPiece { unit, kind, rows } in &part.pieces {
             if runs
                 .last()
@@ -316,33 +318,70 @@ pub(crate) fn assemble(
             }
         }
     }
+    runs
+}
 
-    if is_setpoint {
-        // The first chunk also holds setpoints that were committed before it began.
-        let since_ms = runs
-            .iter()
-            .flat_map(|run| &run.rows.time_ms)
-            .min()
-            .copied()
-            .unwrap_or(i64::MAX);
-        gaps.iter_mut()
-            .filter(|gap| gap.reason == GapReason::Expired)
-            .for_each(|gap| gap.to_ms = gap.to_ms.min(since_ms));
+/// Returns the gaps before, within and after the recorded chunks, which must be sorted by their keys.
+fn recorded_gaps(
+    chunks: &[ChunkInfo<'_>],
+    owners: &Owners,
+    context: &QueryContext,
+    is_setpoint: bool,
+) -> Vec<Gap> {
+    let mut gaps: Vec<Gap> = vec![];
+    let mut previous = None;
+
+    for (index, chunk) in chunks.iter().enumerate() {
+        // A new owner also records the setpoints that were committed since the previous owner
+        // stopped.
+        let is_missing = |gap: &Gap| !is_setpoint || gap.reason != GapReason::NoOwner;
+        // A partitioned owner keeps reporting gaps for periods that its successor has recorded.
+        let clip = |gap: Gap| Gap {
+            to_ms: gap.to_ms.min(owners.successor_start_ms(chunk.span.epoch)),
+            ..gap
+        };
+        let widen = |gap: Gap| Gap {
+            from_ms: end_of_blocks(&chunks[..index], gap.from_ms),
+            ..gap
+        };
+
+        let before = gap_before(previous, chunk, context);
+        gaps.extend(before.filter(is_missing).map(widen).map(clip));
+
+        let end_ms = owners.end_ms(chunk.span);
+        if chunk.is_recorded {
+            let losses = chunk.span.losses_of(chunk.tag);
+            gaps.extend(
+                losses
+                    .map(|loss| gap_from_loss(loss, chunk.cause))
+                    .map(clip),
+            );
+        } else {
+            gaps.push(Gap {
+                from_ms: chunk.span.from_ms,
+                to_ms: end_ms,
+                reason: GapReason::NotRecorded,
+                detail: GapDetail::None,
+            });
+        }
+        previous = Some((chunk.span, end_ms));
     }
 
-    overlay::apply(parts, imported, (from_ms, to_ms), &mut runs, &mut gaps);
-    let all_parts: Vec<&TagPart<'_>> = parts.iter().chain(imported).collect();
-    let continued_ms = continue_rollups(&all_parts, &mut runs, &gaps, to_ms);
-    overlay::drop_bad_readings(imported, &continued_ms, &mut runs);
+    gaps.extend(trailing_gap(previous, context));
+    gaps
+}
 
-    trim_runs(&mut runs, from_ms, &gaps);
-    if is_setpoint {
-        runs.iter_mut()
-            .for_each(|run| remove_repetitions(&mut run.rows, &gaps));
+/// Shortens the gap before a setpoint series. The first chunk also holds setpoints that were
+/// committed before it began.
+fn end_expired_gaps_at_first_row(runs: &[SampleRun], gaps: &mut [Gap]) {
+    let times_ms = runs.iter().flat_map(|run| &run.rows.time_ms);
+    let first_ms = times_ms.min().copied().unwrap_or(i64::MAX);
+
+    for gap in gaps {
+        if gap.reason == GapReason::Expired {
+            gap.to_ms = gap.to_ms.min(first_ms);
+        }
     }
-
-    let gaps = normalize_gaps(gaps, from_ms, to_ms);
-    (QueryResult { runs, gaps }, continued_ms)
 }
 
 /// Returns the time from which a tag lacks samples if its records end at `end_ms`. A block that was
