@@ -8,7 +8,7 @@ use crate::overload::{LatestLosses, loss_records};
 use crate::recorder::{Recorder, ReplicatedRecords};
 use labkeeper_disk::Folder;
 use labkeeper_history::StreamId;
-use labkeeper_history::clock::{Lead, RecorderClock};
+use labkeeper_history::clock::{ClockStep, Lead, RecorderClock};
 use labkeeper_history::files::day_of;
 use labkeeper_history::gap::GapReason;
 use labkeeper_history::head::{Head, RecordLocation, RecordOrder};
@@ -77,6 +77,64 @@ struct LocalStream {
     spacing: SampleSpacing,
     /// The previous owner's epoch and next record when its losses were last checked.
     checked_previous: Option<(Epoch, u64)>,
+}
+
+/// What all local streams have in common in one round.
+struct Round {
+    at: Moment,
+    /// The clock from before the synchronization. If the wall clock has jumped, this round's samples
+    /// still get the old time, and the step is recorded after them.
+    clock: RecorderClock,
+    step: Option<ClockStep>,
+    stall: Option<Range<Moment>>,
+}
+
+/// The times of a round on the clock of one stream.
+struct StreamTime {
+    clock: RecorderClock,
+    /// The step to record after the round's samples.
+    step: Option<ClockStep>,
+    round_ms: i64,
+    previous_round_ms: i64,
+    /// The time that the stream's records cover so far.
+    recorded_ms: i64,
+}
+
+impl StreamTime {
+    /// Returns the time up to which the round covers a recording. `next_opened` is the start of the
+    /// stream's next recording.
+    fn covered_until_ms(
+        &self,
+        opened: Moment,
+        next_opened: Option<Moment>,
+        pending: &PendingSamples,
+    ) -> i64 {
+        let time_ms = |at: Moment| self.clock.time(at).as_millis();
+        let mut until_ms = self.round_ms;
+
+        if let Some(held_after) = pending.held_after {
+            // A chunk's setpoints are a millisecond after its start, and the record must cover
+            // them.
+            let earliest_ms = self.recorded_ms.max(time_ms(opened)) + 1;
+            until_ms = time_ms(held_after).max(earliest_ms);
+        }
+
+        // A hung disk delays this round. A stream that has ended meanwhile must not cover the time
+        // of the takeover.
+        if pending.has_ended {
+            until_ms = until_ms.min(self.previous_round_ms + ROUND_MS);
+        }
+
+        // The next recording of the stream already has the samples since it was opened.
+        if let Some(next_opened) = next_opened {
+            until_ms = until_ms.min(time_ms(next_opened).max(self.recorded_ms));
+        }
+
+        // The buffer may hold samples that arrived after the round began. A record must not contain
+        // samples later than its own time.
+        let samples_ms = pending.samples.iter().map(|(_, at, _)| time_ms(*at));
+        samples_ms.fold(until_ms, i64::max)
+    }
 }
 
 /// Returns the part of a stall in which a stream has no readings.
@@ -208,161 +266,138 @@ impl JournalWriter {
     }
 
     fn write_local_streams(&mut self, at: Moment, wall: Timestamp, write_batch: &mut WriteBatch) {
-        // Keep the clock from before the synchronization. If the wall clock has jumped, this
-        // round's samples still get the old time, and the step is recorded after them.
         let clock = self.clock;
         let step = self.clock.sync(at, wall);
-        let last_stall = self.recorder.stall_detector.take();
+        let stall = self.recorder.stall_detector.take();
+        let round = Round {
+            at,
+            clock,
+            step,
+            stall,
+        };
+
         let buffers: Vec<Arc<StreamBuffer>> = self.recorder.buffers.lock().clone();
-
         for buffer in &buffers {
-            let lead = match self.streams.get(&buffer.stream) {
-                Some(local) => local.lead,
-                None => *buffer.lead.lock(),
-            };
-            let clock = clock.with_lead(lead);
-            let previous_round_ms = clock.time(clock.synced_at()).as_millis();
-            let due_ms = previous_round_ms + ROUND_MS;
-
-            // A stream that starts together with a clock step, as after a correction of the site's
-            // time, uses only the new time.
-            let (clock, step) = if step.is_some() && !self.streams.contains_key(&buffer.stream) {
-                (self.clock.with_lead(lead), None)
-            } else {
-                (clock, step)
-            };
-            let until_ms = clock.time(at).as_millis();
-            buffer.check_overdue(at);
-
             let next = buffers
                 .iter()
                 .find(|next| next.stream == buffer.stream && next.opened > buffer.opened);
-            let recorded_ms = self
-                .streams
-                .get(&buffer.stream)
-                .map_or(i64::MIN, |local| local.recorded_until_ms);
-
-            // Samples that have moved far cannot also wait for a monitor, because they must be
-            // written within a second.
-            let may_hold =
-                step.is_none() && next.is_none() && self.shift(&buffer.stream) <= MONITOR_DELAY_MAX;
-            let pending = buffer.drain(buffer.hold_after(at).filter(|_| may_hold));
-
-            // A chunk's setpoints are a millisecond after its start, and the record must cover
-            // them.
-            let earliest_ms = recorded_ms.max(clock.time(buffer.opened).as_millis()) + 1;
-            let until_ms = pending.held_after.map_or(until_ms, |after| {
-                clock.time(after).as_millis().max(earliest_ms)
-            });
-            // A hung disk delays this round. A stream that has ended meanwhile must not cover the
-            // time of the takeover.
-            let until_ms = if pending.has_ended {
-                until_ms.min(due_ms)
-            } else {
-                until_ms
-            };
-            // The next recording of the stream already has the samples since it was opened.
-            let until_ms = next.map_or(until_ms, |next| {
-                until_ms.min(clock.time(next.opened).as_millis().max(recorded_ms))
-            });
-
-            // The buffer may hold samples that arrived after the round began. A record must not
-            // contain samples later than its own time.
-            let until_ms = pending
-                .samples
-                .iter()
-                .map(|(_, at, _)| clock.time(*at).as_millis())
-                .fold(until_ms, i64::max);
-
-            if pending.has_ended {
-                self.recorder
-                    .buffers
-                    .lock()
-                    .retain(|other| !Arc::ptr_eq(other, buffer));
-            }
-
-            let local = match self.streams.remove(&buffer.stream) {
-                Some(local) => local,
-                None => {
-                    // An earlier epoch never resumes, so its state can be dropped.
-                    self.streams
-                        .retain(|stream, _| stream.segment != buffer.stream.segment);
-                    self.open_stream(buffer, &clock)
-                }
-            };
-            let local = self.streams.entry(buffer.stream.clone()).or_insert(local);
-            local.check_previous_owner(&buffer.stream, &self.recorder, at);
-
-            if pending.has_new_header {
-                let header = buffer.chunk_header();
-                local.spacing.renumber(&local.header, &header);
-                local.header = header;
-                local.chunk_start_ms = None;
-            }
-
-            if let Some(stall) = &last_stall {
-                // No node controlled the segment during the stall.
-                let [from_ms, to_ms] = stalled_period(stall, buffer.opened, &pending.samples)
-                    .map(|at| clock.time(at).as_millis());
-                local.missed = (from_ms < to_ms).then_some(Loss {
-                    from_ms,
-                    to_ms,
-                    reason: GapReason::NoOwner,
-                    samples: 0,
-                    tag: None,
-                });
-            }
-
-            if local.opened != buffer.opened {
-                // A new recording continues the stream.
-                local.missed = pause_loss(
-                    local.recorded_until_ms,
-                    clock.time(buffer.opened).as_millis(),
-                )
-                .or(local.missed.take());
-                local.opened = buffer.opened;
-            }
-
-            // A sample that has moved beyond this round waits for the next one, unless its
-            // recording or its clock ends here.
-            let taken_until_ms = if pending.has_ended || step.is_some() {
-                i64::MAX
-            } else {
-                until_ms
-            };
-            let is_last_round = pending.has_ended || next.is_some();
-            let losses = local.accept(pending, &clock, (at, until_ms), &self.recorder.losses);
-            let samples = local.spacing.take_samples(taken_until_ms);
-            let until_ms = samples
-                .iter()
-                .map(|sample| sample.time_ms)
-                .fold(until_ms, i64::max);
-            // A gap starts at the last record, which in a quiet segment can be ten seconds old. A
-            // recording that ends is known to have lasted until the previous round.
-            let end_ms = is_last_round.then_some(previous_round_ms.min(until_ms));
-            local.write(buffer, samples, losses, until_ms, end_ms, write_batch);
-
-            if let Some(step) = step {
-                let from_ms = step.from.as_millis();
-                let to_ms = step.to.as_millis();
-                let loss = Loss {
-                    from_ms: from_ms.min(to_ms),
-                    to_ms: from_ms.max(to_ms),
-                    reason: GapReason::Clock,
-                    samples: 0,
-                    tag: None,
-                };
-                local.add_record(
-                    &buffer.stream,
-                    RecordBody::Loss(loss),
-                    until_ms,
-                    write_batch,
-                );
-                local.recorded_until_ms = to_ms;
-                local.chunk_start_ms = None;
-                local.spacing = SampleSpacing::default();
-            }
+            self.write_recording(buffer, next.map(|next| next.opened), &round, write_batch);
         }
+    }
+
+    /// Adds the records of one recording. `next_opened` is the start of its stream's next recording.
+    fn write_recording(
+        &mut self,
+        buffer: &Arc<StreamBuffer>,
+        next_opened: Option<Moment>,
+        round: &Round,
+        write_batch: &mut WriteBatch,
+    ) {
+        let time = self.stream_time(buffer, round);
+        let is_continued = time.step.is_none() && next_opened.is_none();
+        let pending = self.take_pending(buffer, round.at, is_continued);
+        let until_ms = time.covered_until_ms(buffer.opened, next_opened, &pending);
+
+        let local = self.take_stream(buffer, &time.clock);
+        let local = self.streams.entry(buffer.stream.clone()).or_insert(local);
+        local.check_previous_owner(&buffer.stream, &self.recorder, round.at);
+        if pending.has_new_header {
+            local.change_header(buffer.chunk_header());
+        }
+        if let Some(stall) = &round.stall {
+            local.note_stall(
+                stalled_period(stall, buffer.opened, &pending.samples),
+                &time.clock,
+            );
+        }
+        if local.opened != buffer.opened {
+            local.continue_with_recording(buffer.opened, &time.clock);
+        }
+
+        // A sample that has moved beyond this round waits for the next one, unless its recording or
+        // its clock ends here.
+        let taken_until_ms = if pending.has_ended || time.step.is_some() {
+            i64::MAX
+        } else {
+            until_ms
+        };
+        let is_last_round = pending.has_ended || next_opened.is_some();
+        let losses = local.accept(
+            pending,
+            &time.clock,
+            (round.at, until_ms),
+            &self.recorder.losses,
+        );
+        let samples = local.spacing.take_samples(taken_until_ms);
+        let until_ms = samples
+            .iter()
+            .map(|sample| sample.time_ms)
+            .fold(until_ms, i64::max);
+
+        // A gap starts at the last record, which in a quiet segment can be ten seconds old. A
+        // recording that ends is known to have lasted until the previous round.
+        let end_ms = is_last_round.then_some(time.previous_round_ms.min(until_ms));
+        local.write(buffer, samples, losses, until_ms, end_ms, write_batch);
+        if let Some(step) = time.step {
+            local.write_clock_step(&buffer.stream, step, until_ms, write_batch);
+        }
+    }
+
+    fn stream_time(&self, buffer: &StreamBuffer, round: &Round) -> StreamTime {
+        let local = self.streams.get(&buffer.stream);
+        let lead = local.map_or_else(|| *buffer.lead.lock(), |local| local.lead);
+        let clock = round.clock.with_lead(lead);
+        let previous_round_ms = clock.time(clock.synced_at()).as_millis();
+
+        // A stream that starts together with a clock step, as after a correction of the site's
+        // time, uses only the new time.
+        let (clock, step) = if round.step.is_some() && local.is_none() {
+            (self.clock.with_lead(lead), None)
+        } else {
+            (clock, round.step)
+        };
+
+        StreamTime {
+            clock,
+            step,
+            round_ms: clock.time(round.at).as_millis(),
+            previous_round_ms,
+            recorded_ms: local.map_or(i64::MIN, |local| local.recorded_until_ms),
+        }
+    }
+
+    /// Drains a buffer, and forgets it if its recording has ended. Samples may stay in it only if
+    /// the next round continues the recording, on the same clock.
+    fn take_pending(
+        &self,
+        buffer: &Arc<StreamBuffer>,
+        at: Moment,
+        is_continued: bool,
+    ) -> PendingSamples {
+        buffer.check_overdue(at);
+
+        // Samples that have moved far cannot also wait for a monitor, because they must be written
+        // within a second.
+        let may_hold = is_continued && self.shift(&buffer.stream) <= MONITOR_DELAY_MAX;
+        let pending = buffer.drain(buffer.hold_after(at).filter(|_| may_hold));
+
+        if pending.has_ended {
+            let mut buffers = self.recorder.buffers.lock();
+            buffers.retain(|other| !Arc::ptr_eq(other, buffer));
+        }
+        pending
+    }
+
+    /// Removes and returns the state of a buffer's stream, or creates it.
+    fn take_stream(&mut self, buffer: &StreamBuffer, clock: &RecorderClock) -> LocalStream {
+        if let Some(local) = self.streams.remove(&buffer.stream) {
+            return local;
+        }
+
+        // An earlier epoch never resumes, so its state can be dropped.
+        self.streams
+            .retain(|stream, _| stream.segment != buffer.stream.segment);
+        self.open_stream(buffer, clock)
     }
 
     /// Creates the state of a stream that is new to this writer. An earlier writer may already have
@@ -560,6 +595,32 @@ impl LocalStream {
         }
     }
 
+    /// Makes the next record start a chunk with this header.
+    fn change_header(&mut self, header: ChunkHeader) {
+        self.spacing.renumber(&self.header, &header);
+        self.header = header;
+        self.chunk_start_ms = None;
+    }
+
+    /// Notes that no node controlled the segment during a stall.
+    fn note_stall(&mut self, period: [Moment; 2], clock: &RecorderClock) {
+        let [from_ms, to_ms] = period.map(|at| clock.time(at).as_millis());
+        self.missed = (from_ms < to_ms).then_some(Loss {
+            from_ms,
+            to_ms,
+            reason: GapReason::NoOwner,
+            samples: 0,
+            tag: None,
+        });
+    }
+
+    /// Continues the stream with a new recording, and notes the pause before it.
+    fn continue_with_recording(&mut self, opened: Moment, clock: &RecorderClock) {
+        let pause = pause_loss(self.recorded_until_ms, clock.time(opened).as_millis());
+        self.missed = pause.or(self.missed.take());
+        self.opened = opened;
+    }
+
     /// Gives the samples of a round their times. Returns the overloads of the round, and notes them
     /// in `latest`.
     fn accept(
@@ -715,6 +776,30 @@ impl LocalStream {
                 write_batch,
             );
         }
+    }
+
+    /// Records a step of the clock as a loss. The next record starts a chunk at the new time.
+    fn write_clock_step(
+        &mut self,
+        stream: &StreamId,
+        step: ClockStep,
+        until_ms: i64,
+        write_batch: &mut WriteBatch,
+    ) {
+        let from_ms = step.from.as_millis();
+        let to_ms = step.to.as_millis();
+        let loss = Loss {
+            from_ms: from_ms.min(to_ms),
+            to_ms: from_ms.max(to_ms),
+            reason: GapReason::Clock,
+            samples: 0,
+            tag: None,
+        };
+        self.add_record(stream, RecordBody::Loss(loss), until_ms, write_batch);
+
+        self.recorded_until_ms = to_ms;
+        self.chunk_start_ms = None;
+        self.spacing = SampleSpacing::default();
     }
 
     fn add_record(
