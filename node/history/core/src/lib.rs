@@ -28,6 +28,7 @@ pub mod footer;
 pub mod gap;
 mod gap_set;
 pub mod head;
+mod held_hours;
 pub mod holes;
 pub mod hourly;
 pub mod import;

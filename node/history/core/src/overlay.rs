@@ -9,6 +9,7 @@
 use crate::files::{DAY_MS, day_of};
 use crate::gap::Gap;
 use crate::gap_set::GapSet;
+use crate::held_hours::held_since_ms;
 use crate::hourly::BEFORE_MIDNIGHT_MS_MAX;
 use crate::imported_time::ImportedTime;
 use crate::query::{ChunkInfo, QueryResult, SampleRun, TagPart, TagPiece, needed_since_ms};
@@ -34,6 +35,7 @@ pub(crate) fn apply(
 
     let mut open_gaps = GapSet::new(std::mem::take(gaps));
     let outdated = outdated_hours(recorded, imported, &open_gaps);
+    let held_ms = held_since_ms(recorded.iter().chain(imported), from_ms);
 
     join_runs_by_unit(runs);
     let mut overlay = RollupOverlay::default();
@@ -45,7 +47,7 @@ pub(crate) fn apply(
         overlay.begin_import(runs, part, &extent);
 
         // If a part ends before the range starts, only its last value can still be in effect.
-        let since_ms = needed_since_ms(from_ms, part.is_hourly);
+        let since_ms = needed_since_ms(from_ms, held_ms, part.is_hourly);
         let ends_before_range = part.chunks.iter().all(|chunk| chunk.span.to_ms < since_ms);
         for piece in &part.pieces {
             let rows: &Rows = &piece.rows;

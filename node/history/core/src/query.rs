@@ -23,6 +23,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+pub use crate::held_hours::held_since_ms;
 pub use overlay::{has_usable_reading, lacks_start_value, recorded_since_ms};
 
 /// How old the newest record may be before the time since then is a gap. An owner writes a record
@@ -159,12 +160,13 @@ impl<'c> TagPart<'c> {
 }
 
 /// Returns the time from which a query that starts at `from_ms` needs all rows of a source. Of the
-/// earlier rows, it needs only the last.
+/// earlier rows, it needs only the last. `held_ms` is the result of [`held_since_ms`].
 ///
-/// An hour is uncertain if the previous one is inexact, and each rollup of that hour can show this.
-pub const fn needed_since_ms(from_ms: i64, is_hourly: bool) -> i64 {
+/// An hour is uncertain if its first value comes from an inexact hour, and each rollup of that hour
+/// can show this.
+pub fn needed_since_ms(from_ms: i64, held_ms: i64, is_hourly: bool) -> i64 {
     if is_hourly {
-        (from_ms.div_euclid(HOUR_MS) - 1).saturating_mul(HOUR_MS)
+        (from_ms.min(held_ms).div_euclid(HOUR_MS) - 1).saturating_mul(HOUR_MS)
     } else {
         from_ms
     }
@@ -223,7 +225,8 @@ pub(crate) fn assemble(
     let owners = Owners::of(&chunks);
 
     let since_ms = recorded_since_ms(imported, from_ms);
-    let mut runs = recorded_runs(parts, &owners, since_ms, to_ms);
+    let held_ms = held_since_ms(parts.iter().chain(imported), from_ms);
+    let mut runs = recorded_runs(parts, &owners, (since_ms, held_ms), to_ms);
     let mut gaps = recorded_gaps(&chunks, &owners, context, is_setpoint);
     if is_setpoint {
         end_expired_gaps_at_first_row(&runs, &mut gaps);
@@ -278,12 +281,12 @@ impl Owners {
     }
 }
 
-/// Returns the rows before `to_ms` that no later owner supersedes. Those before `since_ms` may be
-/// incomplete.
+/// Returns the rows before `to_ms` that no later owner supersedes. Those before
+/// [`needed_since_ms`] may be incomplete.
 fn recorded_runs(
     parts: &[TagPart<'_>],
     owners: &Owners,
-    since_ms: i64,
+    (since_ms, held_ms): (i64, i64),
     to_ms: i64,
 ) -> Vec<SampleRun> {
     let mut runs: Vec<SampleRun> = vec![];
@@ -294,7 +297,7 @@ fn recorded_runs(
         let until_ms = owners.successor_start_ms(last.span.epoch).min(to_ms);
         // If a part ends before the range starts, only its last value can still be in effect.
         let ends_before_range =
-            owners.end_ms(last.span) < needed_since_ms(since_ms, part.is_hourly);
+            owners.end_ms(last.span) < needed_since_ms(since_ms, held_ms, part.is_hourly);
 
         for TagPiece { unit, kind, rows } in &part.pieces {
             if runs

@@ -6,6 +6,7 @@
 
 use crate::files::day_of;
 use crate::gap::Gap;
+use crate::held_hours::HeldHours;
 use crate::hourly::BEFORE_MIDNIGHT_MS_MAX;
 use crate::query::{SampleRun, TagPart};
 use crate::rows::{LastValue, Rollup, Rows};
@@ -175,25 +176,51 @@ impl RollupOverlay {
             return;
         }
 
+        following.retain(|hour| inexact.contains(&(hour - 1)));
+        let held = follow_held_values(runs, &mut following);
+
         for SampleRun { rows, .. } in runs {
             for (row, &time_ms) in rows.time_ms.iter().enumerate() {
                 let hour = hour_of(time_ms);
                 let is_inexact = inexact.contains(&hour);
-                let starts_with_inexact_value = time_ms == hour * HOUR_MS
-                    && inexact.contains(&(hour - 1))
-                    && following.contains(&hour);
-                if !is_inexact && !starts_with_inexact_value {
+                let is_held = held.contains(&hour) && rows.rollups.contains_key(&row);
+                let starts_with_inexact_value =
+                    time_ms == hour * HOUR_MS && following.contains(&hour);
+                if !is_inexact && !is_held && !starts_with_inexact_value {
                     continue;
                 }
 
                 rows.quality_byte[row] = rows.quality_byte[row].worse(QualityByte::ESTIMATE);
-                if is_inexact && let Some(rollup) = rows.rollups.get_mut(&row) {
-                    let last = rollup.last.get_or_insert(UNKNOWN_VALUE);
+                let Some(rollup) = rows.rollups.get_mut(&row) else {
+                    continue;
+                };
+                if is_inexact {
+                    rollup.last.get_or_insert(UNKNOWN_VALUE);
+                }
+                if let Some(last) = rollup.last.as_mut().filter(|_| is_inexact || is_held) {
                     last.quality_byte = last.quality_byte.worse(QualityByte::ESTIMATE);
                 }
             }
         }
     }
+}
+
+/// Returns the hours that only hold an inexact value. `following` has the hours that start with such
+/// a value, and gains those to which it is passed on.
+fn follow_held_values(runs: &[SampleRun], following: &mut BTreeSet<i64>) -> BTreeSet<i64> {
+    let mut hours = HeldHours::default();
+    for SampleRun { rows, .. } in runs {
+        hours.add(rows, 0..rows.len());
+    }
+
+    let mut held = BTreeSet::new();
+    for mut hour in following.clone() {
+        while hours.is_held(hour) && held.insert(hour) && hours.passes_value_on(hour) {
+            hour += 1;
+            following.insert(hour);
+        }
+    }
+    held
 }
 
 /// Returns whether an import has a value in an hour that it covers, or at its start. The rollups of

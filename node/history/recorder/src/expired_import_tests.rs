@@ -1,6 +1,8 @@
 //! Imports into hours of which only the rollups remain.
 
 use crate::fixture::{ALL, TestNode, import, import_batch, level, record_seconds};
+use crate::held_values_tests::Disks;
+use crate::query::QueryOptions;
 use labkeeper_disk::simulated::SimulatedDisk;
 use labkeeper_history::files::Tier;
 use labkeeper_history::gap::Gap;
@@ -391,4 +393,89 @@ fn pause_of_a_later_import_leaves_the_last_sample_of_an_earlier_one_good() {
         let qualities = qualities(&node_with_rollups(&hours, day));
         assert_eq!(qualities, ["mm good"; 4], "on day {day}");
     }
+}
+
+/// Returns a value that holds from the first hour until half an hour into the fourth day. Other
+/// values follow it.
+fn held_for_three_days() -> ImportBatch {
+    let samples = [
+        (1_800, 10.0),
+        (3 * DAY + 1_800, 30.0),
+        (3 * DAY + 3_000, 40.0),
+        (3 * DAY + 7_000, 50.0),
+    ];
+    ImportBatch {
+        hold_ms: 100 * HOUR_MS,
+        ..import_batch(samples.into_iter())
+    }
+}
+
+/// Returns the hours before the 80th that have good quality, in a query from `first_hour` on.
+fn good_hours(node: &TestNode, first_hour: i64, interval_ms: i64) -> Vec<i64> {
+    let context = QueryContext {
+        now_ms: 10_000_000_000,
+        ..QueryContext::default()
+    };
+    // The hours before the query must not count towards its limit.
+    let options = QueryOptions {
+        rows_max: usize::try_from(90 - first_hour).expect("an earlier hour"),
+        interval_ms,
+    };
+    let (from_ms, to_ms) = (first_hour * HOUR_MS, 80 * HOUR_MS);
+    let result = node
+        .recorder
+        .query(&level(), from_ms, to_ms, &context, options);
+    let QueryResult { runs, gaps } = result.expect("within the row limit");
+
+    let trend = trend(&runs[0].rows, &gaps, from_ms, to_ms, HOUR_MS);
+    assert_eq!(trend.time_ms[0], from_ms);
+    let hours = trend.time_ms.iter().zip(&trend.quality_byte);
+    hours
+        .filter(|(_, byte)| byte.quality().as_str() == "good")
+        .map(|(time_ms, _)| time_ms / HOUR_MS)
+        .collect()
+}
+
+#[track_caller]
+fn assert_uncertain_until_the_next_sample(node: &TestNode) {
+    for first_hour in [0, 3, 24, 60, 72] {
+        for interval_ms in [0, HOUR_MS] {
+            let good = good_hours(node, first_hour, interval_ms);
+            assert_eq!(good, [73], "from hour {first_hour} by {interval_ms} ms");
+        }
+    }
+}
+
+#[test]
+fn corrected_value_is_uncertain_for_as_long_as_it_holds() {
+    let hours = SimulatedDisk::default();
+    import_batch_expired(&hours, 6, held_for_three_days());
+    import_expired(&hours, 7, (30..=30, 20.0));
+
+    for day in [BEFORE_MERGE, AFTER_MERGE] {
+        assert_uncertain_until_the_next_sample(&node_with_rollups(&hours, day));
+    }
+}
+
+#[test]
+fn corrected_value_is_uncertain_where_it_holds_into_a_day_with_samples() {
+    let disks = Disks::default();
+    let now = 4 * DAY + 7_200;
+    let mut node = TestNode::start(&disks.samples, now).expect("disk space");
+    import(&mut node, now, held_for_three_days());
+    disks.compact(&node, now + 700, 1);
+
+    import(&mut node, now + 800, batch((30..=30, 20.0)));
+    assert_uncertain_until_the_next_sample(&node);
+}
+
+#[test]
+fn correction_among_hourly_samples_leaves_the_later_hours_good() {
+    let hours = SimulatedDisk::default();
+    let hourly = (0..6_u32).map(|hour| (u64::from(hour) * 3_600, f64::from(hour)));
+    import_batch_expired(&hours, 3, import_batch(hourly));
+    import_expired(&hours, 4, (30..=30, 20.0));
+
+    let node = node_with_rollups(&hours, BEFORE_MERGE);
+    assert_eq!(good_hours(&node, 0, 0), [2, 3, 4, 5]);
 }

@@ -11,14 +11,22 @@ use labkeeper_history::import::import_segment;
 use labkeeper_history::import_periods::HOLD_MS_MAX;
 use labkeeper_history::query::{
     QueryContext, QueryResult, SampleRun, TagPart, build_result, build_setpoint_result,
-    has_usable_reading, lacks_start_value, recorded_since_ms,
+    has_usable_reading, held_since_ms, lacks_start_value, recorded_since_ms,
 };
 use labkeeper_history::series::{Series, split_setpoint_suffix};
 use labkeeper_history::span::ChunkSpan;
 use labkeeper_history::trend::{FINE_ROLLUP_MS, HOUR_MS};
 use std::cell::OnceCell;
+use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
+
+/// How much further each attempt searches for the hour from which a value holds. Most values are
+/// younger than a day, and equal factors reach the longest hold in three attempts.
+const LOOK_BACKS_MS: [i64; 3] = [DAY_MS, 20 * DAY_MS, HOLD_MS_MAX];
+/// The rollups that an hour of that search may add to the row limit. An hour has one for each file
+/// that shares it, and rarely more than a recorded and an imported one.
+const ROLLUPS_PER_HOUR_MAX: i64 = 4;
 
 /// The imported and the recorded sources of a period.
 type Sources = [SourceSet; 2];
@@ -40,6 +48,13 @@ enum Part {
     LastHour,
 }
 
+/// Which copy of a chunk is read, if it has both samples and rollups.
+#[derive(Clone, Copy)]
+enum Resolution {
+    Preferred,
+    Samples,
+}
+
 /// A query of one segment, with its sources.
 pub(crate) struct SegmentQuery<'r> {
     pub(crate) recorder: &'r Recorder,
@@ -56,6 +71,11 @@ pub(crate) struct SegmentQuery<'r> {
     /// The imports and the readings since long before the period, for a value that has held for
     /// days.
     earlier: [OnceCell<SourceSet>; 2],
+    /// The tags of those imports.
+    imported_tags: OnceCell<BTreeSet<String>>,
+    /// The sources since long before the period in each [`Resolution`], for a value that an import
+    /// may have corrected many hours earlier.
+    held: [OnceCell<Sources>; 2],
 }
 
 /// Reads the series of a [`SegmentQuery`]. It is fastest if they are sorted by name.
@@ -105,6 +125,8 @@ impl<'r> SegmentQuery<'r> {
             preferred: OnceCell::new(),
             samples: Default::default(),
             earlier: Default::default(),
+            imported_tags: OnceCell::new(),
+            held: Default::default(),
         }
     }
 
@@ -121,7 +143,8 @@ impl<'r> SegmentQuery<'r> {
     /// Fails if a file could not be opened or read.
     pub(crate) fn check(&self) -> io::Result<()> {
         let earlier = self.earlier.iter().filter_map(OnceCell::get);
-        let mut all = self.preferred().iter().chain(earlier);
+        let held = self.held.iter().filter_map(OnceCell::get).flatten();
+        let mut all = self.preferred().iter().chain(earlier).chain(held);
         all.try_for_each(SourceSet::check)
     }
 
@@ -168,12 +191,29 @@ impl<'r> SegmentQuery<'r> {
             .get_or_init(|| self.find_sources(&self.period, self.options.interval_ms))
     }
 
-    fn earlier(&self, layer: Layers) -> SourceScan<'_> {
-        let since_ms = self.period.start.saturating_sub(HOLD_MS_MAX);
+    /// Returns the period together with the longest time for which a value holds before it.
+    fn period_with_hold(&self) -> Range<i64> {
+        self.period.start.saturating_sub(HOLD_MS_MAX)..self.period.end
+    }
+
+    fn earlier(&self, layer: Layers) -> &SourceSet {
         let sources = &self.earlier[usize::from(layer == Layers::Recorded)];
-        sources
-            .get_or_init(|| self.find_layer(layer, since_ms..self.period.end, 0))
-            .scan(false)
+        sources.get_or_init(|| self.find_layer(layer, self.period_with_hold(), 0))
+    }
+
+    fn is_imported(&self, name: &str) -> bool {
+        let find = || self.earlier(Layers::Imported).tag_names();
+        self.imported_tags.get_or_init(find).contains(name)
+    }
+
+    fn scan_held(&self, resolution: Resolution) -> Scans<'_> {
+        let interval_ms = match resolution {
+            Resolution::Preferred => self.options.interval_ms,
+            Resolution::Samples => 0,
+        };
+        let find = || self.find_sources(&self.period_with_hold(), interval_ms);
+        let sources = self.held[resolution as usize].get_or_init(find);
+        scan(sources, interval_ms >= FINE_ROLLUP_MS)
     }
 
     const fn allows_rollups(&self) -> bool {
@@ -199,22 +239,54 @@ impl<'r> SegmentQuery<'r> {
         self.samples[part as usize].get_or_init(|| self.find_sources(&period, 0))
     }
 
-    /// Returns the parts of "device/tag", unless they exceed the row limit.
+    /// Returns the parts of "device/tag", unless they exceed the row limit. `resolution` is that of
+    /// the `scans`.
     fn parts<'q>(
+        &'q self,
+        scans: &mut Scans<'q>,
+        resolution: Resolution,
+        name: &str,
+        period: &Range<i64>,
+    ) -> Result<Vec<TagPart<'q>>, TooManyRows> {
+        let mut since_ms = period.start;
+        let mut parts = self.parts_since(scans, name, period, since_ms)?;
+
+        // The value at the start is uncertain if it holds from an hour that an import has changed.
+        for look_back_ms in LOOK_BACKS_MS {
+            let held_ms = held_since_ms(parts.iter(), period.start);
+            if held_ms >= since_ms || !self.is_imported(name) {
+                break;
+            }
+
+            since_ms = held_ms.saturating_sub(look_back_ms);
+            parts = self.parts_since(&mut self.scan_held(resolution), name, period, since_ms)?;
+        }
+        Ok(parts)
+    }
+
+    /// Returns the parts of a period, with the hourly rollups since `held_ms`.
+    fn parts_since<'q>(
         &'q self,
         [imported, recorded]: &mut Scans<'q>,
         name: &str,
         period: &Range<i64>,
+        held_ms: i64,
     ) -> Result<Vec<TagPart<'q>>, TooManyRows> {
-        let mut rows_left = self.options.rows_max;
+        let earlier_rows = (period.start - held_ms) / HOUR_MS * ROLLUPS_PER_HOUR_MAX;
+        let earlier_rows = usize::try_from(earlier_rows).unwrap_or(0);
+        let mut rows_left = self.options.rows_max.saturating_add(earlier_rows);
         let mut read = |scan: &mut SourceScan<'q>, from_ms: i64| {
-            scan.parts(self.recorder, name, from_ms, period.end, &mut rows_left)
+            let period = from_ms..period.end;
+            scan.parts_with_held_hours(self.recorder, name, period, held_ms, &mut rows_left)
                 .ok_or(TooManyRows)
         };
 
         let mut parts = read(imported, period.start)?;
         if lacks_start_value(&parts, period.start) {
-            parts = read(&mut self.earlier(Layers::Imported), period.start)?;
+            parts = read(
+                &mut self.earlier(Layers::Imported).scan(false),
+                period.start,
+            )?;
         }
 
         // The usual sources reach back by a day. A reading before that may have ended the imported
@@ -223,7 +295,7 @@ impl<'r> SegmentQuery<'r> {
         let mut readings = read(recorded, since_ms)?;
         let is_older = since_ms < period.start.saturating_sub(DAY_MS + BEFORE_MIDNIGHT_MS_MAX);
         if is_older && !has_usable_reading(&readings, since_ms + 1..period.start + 1) {
-            readings = read(&mut self.earlier(Layers::Recorded), since_ms)?;
+            readings = read(&mut self.earlier(Layers::Recorded).scan(false), since_ms)?;
         }
 
         parts.append(&mut readings);
@@ -247,7 +319,12 @@ impl<'q> SeriesReader<'q> {
     pub(crate) fn read(&mut self, series: &Series) -> Result<QueryResult, TooManyRows> {
         let query = self.query;
         let name = series.name();
-        let mut parts = query.parts(&mut self.preferred, &name, &query.period)?;
+        let mut parts = query.parts(
+            &mut self.preferred,
+            Resolution::Preferred,
+            &name,
+            &query.period,
+        )?;
         let [imported, _] = &self.preferred;
         let may_be_outdated = || {
             // An import of any tag delays the new rollups of all imported tags.
@@ -260,7 +337,8 @@ impl<'q> SeriesReader<'q> {
                 || imported.has_recent_removal(&name)
         };
         if query.allows_rollups() && may_be_outdated() {
-            parts = query.parts(self.samples(Part::Whole), &name, &query.period)?;
+            let scans = self.samples(Part::Whole);
+            parts = query.parts(scans, Resolution::Samples, &name, &query.period)?;
         }
 
         let mut result = query.resolve(&name, parts, &query.period);
@@ -296,7 +374,12 @@ impl<'q> SeriesReader<'q> {
     ) -> io::Result<Vec<SampleRun>> {
         let query = self.query;
         let parts = query
-            .parts(&mut self.preferred, name, &query.period)
+            .parts(
+                &mut self.preferred,
+                Resolution::Preferred,
+                name,
+                &query.period,
+            )
             .map_err(|TooManyRows| io::ErrorKind::FileTooLarge)?;
         query.check()?;
 
@@ -344,14 +427,15 @@ impl<'q> SeriesReader<'q> {
         period: &Range<i64>,
     ) -> Result<Option<QueryResult>, TooManyRows> {
         let query = self.query;
-        let parts = query.parts(self.samples(part), name, period)?;
+        let parts = query.parts(self.samples(part), Resolution::Samples, name, period)?;
         let samples = query.resolve(name, parts, period);
 
-        let is_complete = !samples.has_rollup_in(period)
-            && query
-                .samples_of(part)
-                .iter()
-                .all(|sources| sources.check().is_ok());
+        let held = query.held[Resolution::Samples as usize].get();
+        let mut sources = query
+            .samples_of(part)
+            .iter()
+            .chain(held.into_iter().flatten());
+        let is_complete = !samples.has_rollup_in(period) && sources.all(|set| set.check().is_ok());
         Ok(is_complete.then_some(samples))
     }
 }

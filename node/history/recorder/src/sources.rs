@@ -13,6 +13,7 @@ use labkeeper_parquet::{HistoryFile, TagScanner};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 /// A chunk in memory, or a file of chunks.
@@ -156,6 +157,18 @@ impl SourceSet {
         in_memory.chain(in_files)
     }
 
+    /// Returns each "device/tag" that a source lists.
+    pub(crate) fn tag_names(&self) -> BTreeSet<String> {
+        let mut names: BTreeSet<&str> = BTreeSet::new();
+        for chunk in &self.chunks {
+            names.extend(chunk.table.header.tags.iter().map(|tag| tag.tag.as_str()));
+        }
+        for (_, _, file, _) in &self.files {
+            names.extend(file.footer().tags().map(|line| line.tag));
+        }
+        names.into_iter().map(str::to_owned).collect()
+    }
+
     pub(crate) fn has_chunk_at(&self, time_ms: i64) -> bool {
         self.spans()
             .any(|(span, _)| (span.from_ms..span.to_ms).contains(&time_ms))
@@ -226,6 +239,18 @@ impl<'f> SourceScan<'f> {
         to_ms: i64,
         rows_left: &mut usize,
     ) -> Option<Vec<TagPart<'f>>> {
+        self.parts_with_held_hours(recorder, name, from_ms..to_ms, from_ms, rows_left)
+    }
+
+    /// Like [`Self::parts`], but also returns the hourly rollups since `held_ms`.
+    pub(crate) fn parts_with_held_hours(
+        &mut self,
+        recorder: &Recorder,
+        name: &str,
+        period: Range<i64>,
+        held_ms: i64,
+        rows_left: &mut usize,
+    ) -> Option<Vec<TagPart<'f>>> {
         let mut parts: Vec<TagPart<'_>> = self
             .sources
             .chunks
@@ -240,7 +265,7 @@ impl<'f> SourceScan<'f> {
 
         let mut corrupt = vec![];
         for (number, (tier, file_name, file)) in self.files.iter_mut().enumerate() {
-            let from_ms = needed_since_ms(from_ms, *tier == Tier::Hours);
+            let from_ms = needed_since_ms(period.start, held_ms, *tier == Tier::Hours);
             // The last row before the range may have been removed, and an earlier one then counts.
             let since_ms = if removals.is_empty() {
                 from_ms
@@ -248,7 +273,7 @@ impl<'f> SourceScan<'f> {
                 i64::MIN
             };
 
-            match file.read_tag(name, since_ms, to_ms) {
+            match file.read_tag(name, since_ms, period.end) {
                 Ok(mut part) => {
                     removals.apply(&mut part, file.file_chunks());
                     for piece in &mut part.pieces {
