@@ -53,6 +53,10 @@ pub trait Driver: Send {
     /// keeps it alive and reports when it ends.
     const RECEIVES_PUSHES: bool = false;
 
+    /// Whether a poll takes so much of this host's processor that the buses should not poll
+    /// together. Other drivers wake the node least if they do.
+    const HAS_COSTLY_POLLS: bool = false;
+
     /// How many pushed samples the bus reads from the connection before a request. A driver that
     /// limits them must report the others as [`Self::has_backlog`] describes.
     const SAMPLES_BEFORE_REQUEST_MAX: usize = usize::MAX;

@@ -27,6 +27,7 @@ pub(super) trait ErasedDriver: Any + Send {
     fn driver_type(&self) -> TypeId;
 
     fn receives_pushes(&self) -> bool;
+    fn has_costly_polls(&self) -> bool;
 
     fn samples_before_request_max(&self) -> usize;
 
@@ -130,6 +131,10 @@ impl<D: Driver + 'static> ErasedDriver for D {
 
     fn receives_pushes(&self) -> bool {
         D::RECEIVES_PUSHES
+    }
+
+    fn has_costly_polls(&self) -> bool {
+        D::HAS_COSTLY_POLLS
     }
 
     fn samples_before_request_max(&self) -> usize {

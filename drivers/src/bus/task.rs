@@ -31,6 +31,10 @@ use std::time::{Duration, Instant};
 /// request. At 10 ms each, a value is read every 0.33 s even during a flood of commands.
 const COMMANDS_IN_A_ROW_MAX: u32 = 32;
 
+/// The longest interval at which costly polls are staggered. Slower ones use little of the
+/// processor, and a shift would repeat their first poll noticeably early.
+const COSTLY_POLL_MAX: Duration = Duration::from_secs(1);
+
 /// How often an open connection is compared with the address rule. The rule changes only with the
 /// configuration or the feature level, which allowed the connection until then.
 const ADDRESS_RULE_EVERY: Duration = Duration::from_secs(1);
@@ -92,7 +96,7 @@ fn jitter() -> f64 {
 
 impl BusLoop {
     /// Prepares a run. If the bus polls fast and has a `phase`, its polls are shifted by it and
-    /// aligned to the slots of the process.
+    /// aligned to the slots of the process. Costly polls are only shifted.
     pub(super) fn new(
         driver: Box<dyn ErasedDriver>,
         shared: Arc<BusShared>,
@@ -124,10 +128,9 @@ impl BusLoop {
             .enumerate()
             .map(|(index, device)| PollGroup::for_device(&*driver, index, device))
             .collect();
-        let is_fast = groups
-            .iter()
-            .flatten()
-            .any(|group| group.interval <= FAST_POLL_MAX);
+        let polls_within = |limit| groups.iter().flatten().any(|group| group.interval <= limit);
+        let is_fast = polls_within(FAST_POLL_MAX);
+        let is_costly = driver.has_costly_polls() && polls_within(COSTLY_POLL_MAX);
 
         // The first poll is due immediately, because a new owner must read the hardware first.
         let scheduler = Scheduler::new(
@@ -141,6 +144,8 @@ impl BusLoop {
         let mut scheduler = scheduler.with_keep_alive(driver.receives_pushes());
         if is_fast && let Some(phase) = phase {
             scheduler = scheduler.with_phase(phase).with_slots(*SLOT_ORIGIN);
+        } else if is_costly && let Some(phase) = phase {
+            scheduler = scheduler.with_phase(phase);
         }
 
         let mut groups: Vec<_> = groups.into_iter().flatten().collect();

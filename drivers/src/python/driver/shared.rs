@@ -180,6 +180,8 @@ fn of_device(index: usize, mut updates: Vec<Pushed>) -> Vec<Pushed> {
 impl Driver for PythonBus {
     type Query = usize;
     const RECEIVES_PUSHES: bool = true;
+    // Processes that poll together take turns after each message, and evict each other's caches.
+    const HAS_COSTLY_POLLS: bool = true;
     const SAMPLES_BEFORE_REQUEST_MAX: usize = PythonDriver::SAMPLES_BEFORE_REQUEST_MAX;
 
     fn plan(&self, device: usize, tags: &[usize]) -> Vec<ReadRequest<usize>> {
