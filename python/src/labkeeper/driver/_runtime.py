@@ -31,6 +31,7 @@ from ._execution._blocking import replace_sleep
 from ._execution._events import Events
 from ._execution._getters import Getters, noting_reads
 from ._execution._guard import Guard, has_link
+from ._execution._inbox import Inbox
 from ._execution._interrupts import Interrupted, Interrupts
 from ._execution._long_setters import LongSetters, Unfinished
 from ._execution._port import (
@@ -165,7 +166,7 @@ class NodeLink(Link):
 
 class Runtime:
     def __init__(self, port: Port, folder: Path) -> None:
-        self.inbox: queue.SimpleQueue[Any] = queue.SimpleQueue()
+        self._inbox = Inbox(port, self._intercept)
         self.interrupts = Interrupts()
         self._port = port
         self._folder = folder
@@ -198,8 +199,10 @@ class Runtime:
         for target in (self._listen, self._send_pushes):
             threading.Thread(target=target, daemon=True).start()
         try:
+            request = self._inbox.get()
             while True:
-                self.send(**self._handle_or_interrupt(self.inbox.get()))
+                response = self._handle_or_interrupt(request)
+                request = self._send_and_wait(pb.FromDriver(**response))
         except BaseException as error:
             self._crash(error)
 
@@ -211,8 +214,10 @@ class Runtime:
         return self.interrupts.call_deferring(self._send_and_wait, message)
 
     def _send_and_wait(self, message: Any) -> Any:
-        self._send_message(message)
-        return self.inbox.get()
+        try:
+            return self._inbox.exchange(message)
+        except OSError:
+            kill_process_group()
 
     def _send_message(self, message: Any) -> None:
         try:
@@ -263,23 +268,29 @@ class Runtime:
             kill_process_group()
 
     def _listen(self) -> None:
-        with contextlib.suppress(OSError):
-            while True:
-                message = self._port.receive(pb.ToDriver)
-                kind = message.WhichOneof("kind")
-                if kind == "lease":
-                    self._renew(message.lease.until, message.lease.credit)
-                    if message.lease.discards_input:
-                        self._follows_other_device = True
-                    if message.lease.interrupts:
-                        self.interrupts.request()
-                elif kind == "permission":
-                    self._permissions.put(message.permission)
-                else:
-                    if kind not in ("received", "failure"):
-                        self.interrupts.withdraw()  # It was meant for the previous request.
-                    self.inbox.put(message)
+        self._inbox.listen()
         kill_process_group()
+
+    def _intercept(self, message: Any) -> bool:
+        """Handles the messages that must not wait for the running method."""
+        kind = message.WhichOneof("kind")
+        if kind == "lease":
+            self._renew(message.lease.until, message.lease.credit)
+            if message.lease.discards_input:
+                self._follows_other_device = True
+            if message.lease.interrupts:
+                self.interrupts.request()
+            return True
+
+        if kind == "permission":
+            self._permissions.put(message.permission)
+            return True
+
+        if kind == "hello" and message.hello.link == "tcp":
+            self._inbox.share_port()
+        if kind not in ("received", "failure"):
+            self.interrupts.withdraw()  # It was meant for the previous request.
+        return False
 
     def _renew(self, until: int, credit: int) -> None:
         with self._timer_lock:
@@ -669,7 +680,8 @@ def take_port() -> Port:
     # Standard output has the encoding of a pipe, and raises for a character that this lacks.
     # Standard error escapes it.
     sys.stdout = sys.stderr
-    return Port(open(input_fd, "rb"), open(output_fd, "wb", closefd=False))
+    # With a buffer, a message could wait in it while the descriptor is not readable.
+    return Port(open(input_fd, "rb", buffering=0), open(output_fd, "wb", closefd=False))
 
 
 def main() -> NoReturn:

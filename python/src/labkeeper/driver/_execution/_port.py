@@ -86,6 +86,10 @@ class Port:
         except DecodeError as error:
             raise ConnectionError("a frame does not contain a valid message") from error
 
+    def fileno(self) -> int:
+        """Returns the descriptor from which it receives."""
+        return self._reader.fileno()
+
     def peer(self) -> str | None:
         """Identifies the process that has created the socket, on Linux. That is the node, even if a
         launcher has started this process. A driver host has pipes instead.
@@ -118,7 +122,10 @@ class Port:
             stream.detach()
 
     def _read_exactly(self, count: int) -> bytes:
-        # The result is None after the time of `limit_silence`.
-        if len(data := self._reader.read(count) or b"") < count:
-            raise ConnectionError("the port is closed")
+        data = b""
+        while len(data) < count:
+            # The result is None after the time of `limit_silence`.
+            if not (part := self._reader.read(count - len(data))):
+                raise ConnectionError("the port is closed")
+            data += part
         return data
