@@ -336,12 +336,11 @@ def test_one_unit_forks_all_devices_and_keeps_them_apart(unit_cgroup, start, ins
 
         # A frozen unit is replaced for new processes, and keeps those that it has.
         os.kill(unit.pid, signal.SIGSTOP)
-        [frozen] = pids(lab, "a")
-        os.kill(frozen, signal.SIGKILL)
+        site.apply(site.text + probe(installed, "c"))
         (unit_cgroup / "second").mkdir()
         in_group[-1] = unit_cgroup / "second"
         start_unit(*in_group, LABKEEPER_DRIVER_MEMORY_MAX="max")
-        good(lab, "hall/a/pid", lambda pid: pid != frozen)
+        pids(lab, "c")
         assert lab.measure("hall/b/pid").value == second
 
         # systemd ends all processes of a unit whose main process has died.
