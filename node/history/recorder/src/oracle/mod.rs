@@ -20,18 +20,28 @@ const QUESTIONS_PER_EVENT: f64 = 0.3;
 /// which they have found faults. The other weeks avoid inexact hours.
 const REPLACING_SEED_MIN: u64 = 100_000;
 /// Each of these has found a fault.
-const SEEDS: [u64; 34] = [
+const SEEDS: [u64; 23] = [
     9, 119, 163, 287, 556, 2236, 3135, 3177, 10_428, 10_652, 30_017, 40_838, 41_152, 42_038,
-    42_043, 43_011, 44_245, 44_400, 44_607, 45_035, 51_001, 51_886, 100_000, 100_132, 100_624,
-    100_684, 101_668, 101_904, 200_297, 200_864, 201_380, 202_508, 204_028, 205_224,
+    42_043, 43_011, 44_245, 44_400, 44_607, 45_035, 51_001, 51_886, 100_000,
+];
+/// So have these. They take minutes, so only `make test-all` runs them.
+const SLOW_SEEDS: [u64; 11] = [
+    100_132, 100_624, 100_684, 101_668, 101_904, 200_297, 200_864, 201_380, 202_508, 204_028,
+    205_224,
 ];
 
 #[test]
 fn answers_agree_with_the_reference() {
-    let failures: Vec<String> = seeds(SEEDS)
-        .into_iter()
-        .filter_map(first_difference)
-        .collect();
+    assert_no_difference(&seeds(SEEDS));
+}
+
+#[test]
+fn slow_seeds_find_no_difference() {
+    assert_no_difference(&SLOW_SEEDS);
+}
+
+fn assert_no_difference(seeds: &[u64]) {
+    let failures: Vec<String> = seeds.iter().copied().filter_map(first_difference).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
 }
 
