@@ -19,6 +19,22 @@ from typing import Any
 from ..._rpc._wire import pb
 from ._port import Port
 
+# After this time, a plain read continues the wait, so that the port's limit of silence applies. An
+# idle node sends a message each second.
+_POLL_MAX_MS = 2_000
+
+
+class _SharedPort:
+    """What two threads need to read one port in turn, on Linux."""
+
+    def __init__(self, descriptor: int) -> None:
+        self.descriptor = descriptor
+        self.reading = threading.Lock()
+        self.for_listener = select.epoll()
+        self.for_listener.register(descriptor, select.EPOLLIN)
+        self.for_method = select.poll()
+        self.for_method.register(descriptor, select.POLLIN)
+
 
 class Inbox:
     def __init__(self, port: Port, intercept: Callable[[Any], bool]) -> None:
@@ -28,27 +44,25 @@ class Inbox:
         self._port = port
         self._intercept = intercept
         self._messages: queue.SimpleQueue[Any] = queue.SimpleQueue()
-        # Once the port is shared, this wakes the listener, and the lock is held for each read.
-        self._readable: select.epoll | None = None
-        self._reading = threading.Lock()
+        self._shared: _SharedPort | None = None
 
     def listen(self) -> None:
         """Runs the listener. Returns when the port is closed."""
         with contextlib.suppress(OSError):
-            while self._readable is None:
+            while (shared := self._shared) is None:
                 self._receive()
 
             while True:
-                self._readable.poll()
-                with self._reading:
-                    if self._readable.poll(0):
+                shared.for_listener.poll()
+                with shared.reading:
+                    # The other thread may have taken the message meanwhile.
+                    if shared.for_listener.poll(0):
                         self._receive()
 
     def share_port(self) -> None:
         """Lets `exchange` read the port from now on. Only `intercept` may call it."""
-        if sys.platform == "linux" and self._readable is None:
-            self._readable = select.epoll()
-            self._readable.register(self._port.fileno(), select.EPOLLIN)
+        if sys.platform == "linux" and self._shared is None:
+            self._shared = _SharedPort(self._port.fileno())
 
     def get(self) -> Any:
         """Waits for the next message that is not intercepted."""
@@ -56,19 +70,22 @@ class Inbox:
 
     def exchange(self, message: Any) -> Any:
         """Sends a message, and waits like `get`. Raises `OSError` if the port is closed."""
-        if self._readable is None:
+        shared = self._shared
+        if shared is None:
             self._port.send(message)
             return self.get()
 
-        with self._reading:
+        with shared.reading:
             # The listener stops first, because the response can arrive before `send` returns.
-            self._readable.modify(self._port.fileno(), 0)
+            shared.for_listener.modify(shared.descriptor, 0)
             try:
                 self._port.send(message)
                 while self._messages.empty():
+                    # Linux would also wake a blocked read when the node takes the sent message.
+                    shared.for_method.poll(_POLL_MAX_MS)
                     self._receive()
             finally:
-                self._readable.modify(self._port.fileno(), select.EPOLLIN)
+                shared.for_listener.modify(shared.descriptor, select.EPOLLIN)
         return self.get()
 
     def _receive(self) -> None:
