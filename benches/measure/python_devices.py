@@ -78,6 +78,8 @@ class Result:
     memory_mb: float
     drivers_percent: float
     node_percent: float
+    drivers_percent_later: float
+    """After the takeover, when all devices have begun to poll together."""
 
 
 def driver_tool(build: Build, directory: Path, *arguments: object) -> None:
@@ -238,17 +240,19 @@ def measure(build: Build, count: int, poll: str) -> Result:
 
             costs = steady_costs(site.owner("hall").process.pid)
             times = takeover_times(site, count)
+            _, percent_later, _ = steady_costs(site.owner("hall").process.pid)
 
     protected = [times[device] for pair in interlock_pairs(count) for device in pair]
-    return Result(min(times.values()), max(protected), max(times.values()), *costs)
+    return Result(min(times.values()), max(protected), max(times.values()), *costs, percent_later)
 
 
 def row(name: str, count: int, poll: str, results: list[Result]) -> str:
-    first, interlocks, last, memory, drivers, node = (
+    first, interlocks, last, memory, drivers, node, later = (
         median(column) for column in zip(*map(astuple, results), strict=True)
     )
     times = f"{first:.1f} | {interlocks:.1f} | {last:.1f}"
-    return f"| {name} | {count} | {poll} | {times} | {memory:.0f} | {drivers:.1f} | {node:.1f} |"
+    costs = f"{memory:.0f} | {drivers:.1f} | {later:.1f} | {node:.1f}"
+    return f"| {name} | {count} | {poll} | {times} | {costs} |"
 
 
 def report(released: Build, current: Build, arguments: argparse.Namespace) -> str:
@@ -267,8 +271,9 @@ def report(released: Build, current: Build, arguments: argparse.Namespace) -> st
 
     lines = [
         "| build | devices | poll | first device, s | all of the interlocks, s | last device, s "
-        "| drivers' PSS, MB | drivers, % of a core | owner, % of a core |",
-        "|---|--:|--:|--:|--:|--:|--:|--:|--:|",
+        "| drivers' PSS, MB | drivers, % of a core | the same after the takeover "
+        "| owner, % of a core |",
+        "|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|",
     ]
     for (build, devices, poll), measured in zip(jobs, results, strict=True):
         lines.append(row(build.name, devices, poll, measured))
@@ -276,7 +281,7 @@ def report(released: Build, current: Build, arguments: argparse.Namespace) -> st
     processor = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     machine = processor[1] if processor else platform.machine()
     summary = (
-        f"Medians of {arguments.rounds} rounds. {machine}, {len(os.sched_getaffinity(0))} cores; "
+        f"Rounds: {arguments.rounds}, with their medians. {machine}, {len(os.sched_getaffinity(0))} cores; "
         f"Python {platform.python_version()}."
     )
     return "\n".join([*lines, "", summary])
