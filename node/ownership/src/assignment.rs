@@ -18,7 +18,7 @@
 //! another node yet. Only the lease permits a write, and it is checked before each one.
 
 use crate::takeover::Takeover;
-use labkeeper_machine::{CommandKind, Machine, TagCommand};
+use labkeeper_machine::{CommandKind, Machine, RampState, TagCommand};
 use labkeeper_model::site::Verify;
 use labkeeper_model::{
     CommandId, CommandState, Epoch, LogIndex, NodeId, SessionId, TagPath, Timestamp,
@@ -166,7 +166,7 @@ pub fn steps(
 ///
 /// No command overtakes an action on the same device. No action overtakes a setpoint that the same
 /// device does not have yet. Setpoints of different tags do not wait for each other, and nothing
-/// waits for a ramp that has started. A stop waits for nothing.
+/// waits for a ramp that has started or is paused. A stop waits for nothing.
 pub fn commands(
     machine: &Machine,
     segment: &str,
@@ -312,10 +312,19 @@ fn with_verification(
 /// Returns whether later commands may have to wait for this one.
 fn is_in_progress(machine: &Machine, record: &TagCommand) -> bool {
     match (record.kind, record.state()) {
-        (_, CommandState::Committed) | (CommandKind::Action, CommandState::Dispatched) => true,
+        (CommandKind::Action, CommandState::Committed | CommandState::Dispatched) => true,
+        (CommandKind::Setpoint, CommandState::Committed) => !is_paused_ramp(machine, record),
         (CommandKind::Setpoint, CommandState::Dispatched) => !is_ramp(machine, record),
         _ => false,
     }
+}
+
+/// A user or an outage can pause a ramp before its first step, for any length of time. A later
+/// action, even a safe one, would expire behind it.
+fn is_paused_ramp(machine: &Machine, record: &TagCommand) -> bool {
+    machine
+        .ramp_of(record)
+        .is_some_and(|ramp| ramp.state == RampState::Paused || machine.is_suspended(record))
 }
 
 #[cfg(test)]

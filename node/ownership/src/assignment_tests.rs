@@ -1,6 +1,6 @@
 use super::*;
 use labkeeper_machine::{
-    ActionRequest, ActionSender, EntryStamp, FeatureLevel, LogCommand, NodeInfo, Operation,
+    ActionRequest, ActionSender, EntryStamp, FeatureLevel, LogCommand, NodeInfo, Operation, RampOp,
     RequestOrigin, SetpointRequest,
 };
 use labkeeper_model::site::{
@@ -543,6 +543,36 @@ fn only_the_safe_value_passes_a_long_action_and_is_never_overdue_behind_it() {
 
     send(&mut machine, 5, "setpoint", Some(7.0));
     assert_eq!(ready(&machine, &takeover, true), [1]);
+}
+
+#[test]
+fn ramp_that_is_paused_before_its_first_step_holds_back_no_action() {
+    let (mut machine, ..) = two_node_site();
+    let takeover = add_actions(&mut machine);
+    let origin = || RequestOrigin::new("ann", "");
+    let tag = path("cryo/chiller/setpoint");
+
+    let ramp = SetpointRequest {
+        id: CommandId([1; 16]),
+        tag: tag.clone(),
+        value: Value::F64(7.0),
+        expected_revision: None,
+        deadline: Timestamp::from_millis(9_000),
+        ramp_per_s: Some(1.0),
+    };
+    apply(
+        &mut machine,
+        Operation::Setpoint(ramp).into_command(origin()),
+    );
+    send(&mut machine, 2, "purge", None);
+    assert_eq!(ready(&machine, &takeover, false), [1]);
+
+    let op = RampOp::Pause;
+    apply(
+        &mut machine,
+        Operation::Ramp { tag, op }.into_command(origin()),
+    );
+    assert_eq!(ready(&machine, &takeover, false), [1, 2]);
 }
 
 #[test]
