@@ -24,7 +24,7 @@ from running.runner import run
 
 # A site runs at most ten restores at once, so more devices would often get their presets refused.
 DEVICE_COUNT = 40
-# Each run has three Python processes, and a takeover starts them all at once.
+# Each run has three Python processes, which a takeover must start again.
 RUN_COUNT = 3
 # Each has three devices, so these cost about as much processor time as the other scenarios.
 EQUIPMENT_COUNT = 16
