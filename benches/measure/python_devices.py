@@ -281,8 +281,8 @@ def report(released: Build, current: Build, arguments: argparse.Namespace) -> st
     processor = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     machine = processor[1] if processor else platform.machine()
     summary = (
-        f"Rounds: {arguments.rounds}, with their medians. {machine}, {len(os.sched_getaffinity(0))} cores; "
-        f"Python {platform.python_version()}."
+        f"Rounds: {arguments.rounds}, with their medians. {machine}, "
+        f"{len(os.sched_getaffinity(0))} cores; Python {platform.python_version()}."
     )
     return "\n".join([*lines, "", summary])
 
