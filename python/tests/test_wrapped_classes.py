@@ -311,7 +311,8 @@ def test_setter_that_sends_many_steps_without_a_sleep_lets_other_methods_run(mon
             link.tell(f"V {step}")
             clock[0] += 0.25
 
-    assert [len(link.sent) for _ in steps_of(ramp, link, 1.0)] == [2, 4, 6, 8]
+    steps = steps_of(ramp, lambda: False, link, 1.0)
+    assert [len(link.sent) for _ in steps] == [2, 4, 6, 8]
     assert len(link.sent) == 10
 
 
