@@ -101,6 +101,12 @@ PAIRS = [
         on_trip.pages(10, "interlock/d-door-new/tripped").tells(10, OFF),
         on_trip.pages(10, "interlock/d-leak/tripped").tells(10, OFF),
     ),
+    # A trip that has ended without a quorum raises no alarm of its own.
+    (
+        "switching_off_has_cause",
+        on_trip.takeover(8, 16, Kind.ISOLATE).shows(11.5, "door", 0).tells(17, OFF),
+        on_trip.takeover(20, 28, Kind.ISOLATE).shows(11.5, "door", 0).tells(29, OFF),
+    ),
     ("failed_command_is_sent", stranded.tells(18, FAILED), stranded),
     ("another_node_sends", cut.tells(9, TRIPPED, REMOTE_ROUTE), cut),
     ("broken_route_is_sent", failing.tells(9, "system/notify-failed/broken"), failing),

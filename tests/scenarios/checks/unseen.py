@@ -99,6 +99,7 @@ def switching_off_has_cause(evidence: Evidence) -> Iterator[Verdict]:
     for page in evidence.pages(SWITCHED_OFF):
         holds = has_policy and not evidence.is_controlled(0, page.time)
         holds |= bool(evidence.pages(trips, FULL_ROUTE))
+        holds |= _has_tripped_without_quorum(evidence, page)
         holds |= _resembles_unreported_trip(evidence, page)
         yield Verdict(page.time, holds, f"a takeover policy or a trip has caused {page.alarm}")
 
@@ -109,6 +110,21 @@ def exempt_tag_is_quiet(evidence: Evidence) -> Iterator[Verdict]:
         if resets and _is_exempt(evidence, output):
             holds = not any(_names(page, output) for page in evidence.pages(LOST, FULL_ROUTE))
             yield Verdict(resets[0].time, holds, f"no lost setpoint of {output.name} is sent")
+
+
+def _has_tripped_without_quorum(evidence: Evidence, page: Page) -> bool:
+    """Whether the device has reported a violation to an owner that could not report the trip.
+
+    If that trip ends before the quorum returns, only its switch-off is announced.
+    """
+    for interlock in evidence.interlocks:
+        readings = evidence.reads(interlock.guard, end=page.time) if interlock.forces else []
+        for reading in readings:
+            reported = evidence.after(reading.time, REACTION_S)
+            if reading.value != 0 and not evidence.is_controlled(reading.time, reported):
+                return True
+
+    return False
 
 
 def _resembles_unreported_trip(evidence: Evidence, page: Page) -> bool:
