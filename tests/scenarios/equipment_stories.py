@@ -119,6 +119,7 @@ fallen = charged.replies(3, Claim.VERIFIED).local(8.5, Kind.QUENCH)
 
 ramp = magnet(ramp=0.5).set(0.5, 7).writes(1.1, 0.5, 1, 1.5, 2, 2.5, 3)
 quenched = ramp.local(6.9, Kind.QUENCH)
+unattended = quenched.configure("site", resume_unattended=True)
 held = magnet().set(0.5, 7).writes(0.6, 7).local(4.5, Kind.PANEL_HOLD)
 reasserted = magnet(takeover="reassert").set(0.5, 7).writes(0.6, 7).local(4.5, Kind.PANEL_HOLD)
 
@@ -176,6 +177,17 @@ PAIRS = [
     ("move_keeps_rate", lagging.writes(10.1, 630, 620), lagging.writes(10.1, 300)),
     ("trip_is_one_write", heater.writes(10.1, 0), heater.writes(10.1, 38, 36, 34, 32)),
     ("nothing_restarts", quenched, quenched.writes(7.1, 3.5, 4, 4.5)),
+    # With `resume_unattended`, only a ramp whose device has restarted goes on.
+    (
+        "nothing_restarts",
+        unattended.local(6.95, Kind.RESTART).writes(7.1, 3.5, 4, 4.5),
+        unattended.writes(7.1, 3.5, 4, 4.5),
+    ),
+    (
+        "nothing_restarts",
+        unattended.local(6.95, Kind.RESTART).writes(7.1, 3.5, 4, 4.5),
+        quenched.local(6.95, Kind.RESTART).writes(7.1, 3.5, 4, 4.5),
+    ),
     ("nothing_restarts", turned_off, turned_off.writes(25.5, 2, 4)),
     ("nothing_restarts", held.set(20, 6).writes(20.1, 6), held.writes(20.1, 7)),
     (

@@ -4,10 +4,10 @@ import math
 from collections.abc import Iterator
 from itertools import pairwise
 
-from plan import FURNACE, role_of
+from plan import FURNACE, Kind, role_of
 from record import Act, Cause, State
 
-from ..evidence import REACTION_S, Verdict, free_until
+from ..evidence import REACTION_S, Span, Verdict, free_until
 from ..settings import STEP_INTERVAL_S, is_same
 from .causes import certain_trips, ownership_changes
 from .demands import committed, explanations, open_demands
@@ -77,7 +77,7 @@ def trip_is_one_write(truth: Truth) -> Iterator[Verdict]:
 def nothing_restarts(truth: Truth) -> Iterator[Verdict]:
     """After a person or the device has taken an output off its course, Labkeeper leaves it alone.
 
-    A new command, a reassertion and a move to the safe value may write it again.
+    A new command, a declared policy and a move to the safe value may write it again.
     """
     for output in truth.true_outputs if _has_position(truth) else []:
         for act in truth.interventions(output):
@@ -89,7 +89,8 @@ def nothing_restarts(truth: Truth) -> Iterator[Verdict]:
             text = f"{output.name} is not started again after the {act.event.kind}"
             writes = [write for write in output.writes if noticed < write.time < end]
             restarts = [write.time for write in writes if _is_restart(truth, output, write)]
-            yield Verdict(min(restarts, default=noticed), not restarts, text)
+            holds = not restarts or _resumes_unattended(truth, output, act, noticed)
+            yield Verdict(min(restarts, default=noticed), holds, text)
 
 
 def _has_position(truth: Truth) -> bool:
@@ -194,6 +195,19 @@ def _next_permission(truth: Truth, output: Output, act: Act) -> float:
     if output.keys.get("takeover") == "reassert":
         times.append(free_until(ownership_changes(truth), act.time))
     return min(times)
+
+
+def _resumes_unattended(truth: Truth, output: Output, act: Act, noticed: float) -> bool:
+    """Whether the site lets a ramp go on, because an outage came between this act and its reading.
+
+    `resume_unattended` declares that a value which is lost in an outage is no reason to pause.
+    """
+    if not truth.site["site"].get("resume_unattended") or output.rate == math.inf:
+        return False
+
+    restarts = truth.acts([Kind.RESTART], output.name)
+    outages = [Span(each.time, each.answered) for each in restarts] + ownership_changes(truth)
+    return any(start <= noticed and act.time <= end for start, end in outages)
 
 
 def _is_restart(truth: Truth, output: Output, write: State) -> bool:
