@@ -142,8 +142,9 @@ fn chunks_before<'p>(part: &'p TagPart<'p>, to_ms: i64) -> impl Iterator<Item = 
 }
 
 /// Returns whether these parts mix rollups with samples that are not among their inputs. A query
-/// must then read samples, as far as they exist.
-pub fn has_outdated_rollups<'p>(parts: impl Iterator<Item = &'p TagPart<'p>>, to_ms: i64) -> bool {
+/// must then read samples, as far as they exist. `open_day` is the first day that is still being
+/// imported, for any tag.
+pub fn has_outdated_rollups(parts: &[TagPart<'_>], open_day: Option<i64>, to_ms: i64) -> bool {
     let mut last_hourly_day = None;
     // For each day, the parts of samples that have five-minute rollups, and those that are imported.
     let mut sampled: BTreeMap<i64, Vec<(bool, bool)>> = BTreeMap::new();
@@ -175,7 +176,13 @@ pub fn has_outdated_rollups<'p>(parts: impl Iterator<Item = &'p TagPart<'p>>, to
             && parts.iter().any(|(_, is_imported)| *is_imported)
     };
     let precedes_hours = |day: &i64| Some(*day) <= last_hourly_day;
-    sampled.keys().any(precedes_hours) || sampled.values().any(is_mixed)
+
+    // An open import delays the new hourly rollups of its day for all imported tags.
+    let mut chunks = parts.iter().flat_map(|part| &part.chunks);
+    let is_delayed = open_day.as_ref().is_some_and(precedes_hours)
+        && chunks.any(|chunk| chunk.is_recorded && chunk.span.is_imported());
+
+    is_delayed || sampled.keys().any(precedes_hours) || sampled.values().any(is_mixed)
 }
 
 /// Resolves a tag's history in a file's period. Returns the hourly rollups of the time that belongs

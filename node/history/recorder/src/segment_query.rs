@@ -327,13 +327,8 @@ impl<'q> SeriesReader<'q> {
         )?;
         let [imported, _] = &self.preferred;
         let may_be_outdated = || {
-            // An import of any tag delays the new rollups of all imported tags.
-            let mut chunks = parts.iter().flat_map(|part| &part.chunks);
-            let is_delayed = imported.has_unflushed_chunk()
-                && chunks.any(|chunk| chunk.is_recorded && chunk.span.is_imported());
-
-            is_delayed
-                || has_outdated_rollups(parts.iter(), query.period.end)
+            let open_day = imported.first_unflushed_day();
+            has_outdated_rollups(&parts, open_day, query.period.end)
                 || imported.has_recent_removal(&name)
         };
         if query.allows_rollups() && may_be_outdated() {

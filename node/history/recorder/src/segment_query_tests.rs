@@ -8,6 +8,7 @@ use labkeeper_history::trend::{FINE_ROLLUP_MS, HOUR_MS, trend};
 use labkeeper_model::{BadReason, Quality, Sample, Value};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -141,6 +142,49 @@ fn assert_trends(node: &TestNode, readings: &[Reading]) {
 fn trend_counts_only_the_samples_of_its_period() {
     let readings = readings(&(0..0));
     assert_trends(&node_with(&readings), &readings);
+}
+
+#[test]
+fn open_import_of_a_later_day_leaves_the_rollups_in_use() {
+    let samples = SimulatedDisk::default();
+    let hours = SimulatedDisk::default();
+    let mut node = TestNode::start(&samples, 3 * DAY).expect("disk space");
+
+    // A logger has delivered a whole day, and has just begun the next one. The pause between its
+    // batches gives the day two chunks, and only a merged file has five-minute rollups.
+    let now = 3 * DAY + HOUR;
+    let noon = DAY + 12 * HOUR;
+    for (imported, seconds) in [(now - HOUR, DAY..noon), (now, noon..2 * DAY + 600)] {
+        let batch = import_batch(seconds.step_by(10).map(|second| (second, 5.0)));
+        import(&mut node, imported, batch);
+    }
+    node.compact_with_retention(&samples, &hours, now, 30)
+        .expect("disk space");
+    let open_days = node.recorder.head.read().days_being_imported();
+    assert_eq!(Vec::from_iter(open_days.iter().map(|(_, day)| *day)), [2]);
+
+    let [from_ms, to_ms, now_ms] = [DAY, 2 * DAY, now].map(|second| at(second).1.as_millis());
+    let context = QueryContext {
+        now_ms,
+        ..QueryContext::default()
+    };
+    for (interval_ms, intervals) in [(FINE_ROLLUP_MS, 24 * 12), (HOUR_MS, 24)] {
+        let options = QueryOptions {
+            rows_max: usize::MAX,
+            interval_ms,
+        };
+        let result = node
+            .recorder
+            .query(&level(), from_ms, to_ms, &context, options);
+        let rows = &result.expect("within the row limit").runs[0].rows;
+
+        let rolled_up = rows
+            .rollups
+            .keys()
+            .map(|row| rows.time_ms[*row] / interval_ms);
+        let rolled_up: BTreeSet<i64> = rolled_up.collect();
+        assert_eq!(rolled_up.len(), intervals, "intervals of {interval_ms} ms");
+    }
 }
 
 #[test]

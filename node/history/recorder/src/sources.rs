@@ -225,9 +225,12 @@ impl<'f> SourceScan<'f> {
         !Removals::of_tag(recent.map(|(span, _)| *span), name).is_empty()
     }
 
-    /// Returns whether a chunk is in no file yet. The rollups of its day wait for that.
-    pub(crate) fn has_unflushed_chunk(&self) -> bool {
-        self.sources.chunks.iter().any(|chunk| chunk.needs_flush())
+    /// Returns the first day with a chunk that is in no file yet. The rollups of a day wait for
+    /// such chunks.
+    pub(crate) fn first_unflushed_day(&self) -> Option<i64> {
+        let chunks = self.sources.chunks.iter();
+        let unflushed = chunks.filter(|chunk| chunk.needs_flush());
+        unflushed.map(|chunk| day_of(chunk.span.to_ms)).min()
     }
 
     /// Returns the parts of "device/tag", or `None` if the rows from files exceed `rows_left`.
