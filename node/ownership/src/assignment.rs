@@ -166,7 +166,8 @@ pub fn steps(
 ///
 /// No command overtakes an action on the same device. No action overtakes a setpoint that the same
 /// device does not have yet. Setpoints of different tags do not wait for each other, and nothing
-/// waits for a ramp that has started or is paused. A stop waits for nothing.
+/// waits for a ramp that has started or is paused. A safe action does not wait for a setpoint of a
+/// paused run or restore. A stop waits for nothing.
 pub fn commands(
     machine: &Machine,
     segment: &str,
@@ -211,6 +212,7 @@ pub fn commands_from(
     };
 
     let mut with_command = BTreeSet::new();
+    let mut with_unpaused_command = BTreeSet::new();
     let mut with_action = BTreeSet::new();
     let mut with_stop = BTreeSet::new();
     let mut ready = vec![];
@@ -220,10 +222,12 @@ pub fn commands_from(
         let is_stop = machine.is_stop(record);
         let is_allowed = is_stop || (takeover.is_enabled(device) && machine.hold_admits(record));
 
-        let blocked = if is_action {
-            &with_command
-        } else {
+        let blocked = if !is_action {
             &with_action
+        } else if machine.sets_safe_value(record) {
+            &with_unpaused_command
+        } else {
+            &with_command
         };
         let passes_actions = || {
             !is_action
@@ -242,6 +246,9 @@ pub fn commands_from(
             *cursor = record.log_index.min(*cursor);
         } else if has_action && is_in_progress(machine, record) {
             with_command.insert(device);
+            if !is_setpoint_of_paused_work(machine, record) {
+                with_unpaused_command.insert(device);
+            }
             if is_action {
                 with_action.insert(device);
             }
@@ -325,6 +332,16 @@ fn is_paused_ramp(machine: &Machine, record: &TagCommand) -> bool {
     machine
         .ramp_of(record)
         .is_some_and(|ramp| ramp.state == RampState::Paused || machine.is_suspended(record))
+}
+
+/// Such a setpoint is written only when a user resumes its run or restore. Its deadline can be a day
+/// away, so a safe action would expire behind it.
+fn is_setpoint_of_paused_work(machine: &Machine, record: &TagCommand) -> bool {
+    record.kind == CommandKind::Setpoint
+        && machine.is_suspended(record)
+        && machine
+            .sender_of(record)
+            .is_some_and(|sender| machine.is_paused_by_outage(&sender))
 }
 
 #[cfg(test)]

@@ -1,4 +1,6 @@
 use super::*;
+use labkeeper_machine::outage::{OutageCheck, Work};
+use labkeeper_machine::restores::{RestoreRequest, RestoreRow};
 use labkeeper_machine::{
     ActionRequest, ActionSender, EntryStamp, FeatureLevel, LogCommand, NodeInfo, Operation, RampOp,
     RequestOrigin, SetpointRequest,
@@ -432,7 +434,7 @@ fn commands_wait_for_the_first_reading_and_for_write_holds() {
 }
 
 /// Gives the chiller's setpoint the safe value 0 and the stop action `halt`, and adds the action
-/// `purge`. Returns the takeover of its segment, with the chiller enabled.
+/// `purge` and the safe action `off`. Returns the takeover of its segment, with the chiller enabled.
 fn add_actions(machine: &mut Machine) -> Takeover {
     let action = |address| TagSpec {
         source: Register {
@@ -449,6 +451,11 @@ fn add_actions(machine: &mut Machine) -> Takeover {
     let mut site = site();
     let tags = &mut site.devices.get_mut("chiller").expect("the device").tags;
     tags.extend([(name("purge"), action(0)), (name("halt"), action(1))]);
+    let off = TagSpec {
+        safe: Some(Value::Bool(true)),
+        ..action(2)
+    };
+    tags.insert(name("off"), off);
     let setpoint = tags.get_mut("setpoint").expect("the tag");
     setpoint.safe = Some(Value::F64(0.0));
     setpoint.stop = Some(name("halt"));
@@ -573,6 +580,51 @@ fn ramp_that_is_paused_before_its_first_step_holds_back_no_action() {
         Operation::Ramp { tag, op }.into_command(origin()),
     );
     assert_eq!(ready(&machine, &takeover, false), [1, 2]);
+}
+
+#[test]
+fn only_a_safe_action_passes_the_setpoint_of_a_paused_restore() {
+    for (action, passes) in [("off", true), ("purge", false)] {
+        let (mut machine, ..) = two_node_site();
+        let takeover = add_actions(&mut machine);
+
+        let id = CommandId([1; 16]);
+        let row = RestoreRow {
+            tag: path("cryo/chiller/setpoint"),
+            value: Value::F64(7.0),
+            unit: String::new(),
+            wait: true,
+            before: None,
+            revision: labkeeper_model::Revision(0),
+        };
+        let restore = RestoreRequest {
+            id,
+            preset: name("cold"),
+            undoes: None,
+            deadline: Timestamp::from_millis(9_000),
+            rows: vec![row],
+            equal_rows: vec![],
+        };
+        let setpoint = restore.command_id(0).0[0];
+        let origin = RequestOrigin::new("ann", "");
+        apply(
+            &mut machine,
+            Operation::StartRestore(restore).into_command(origin),
+        );
+        send(&mut machine, 2, action, None);
+        assert_eq!(ready(&machine, &takeover, false), [setpoint]);
+
+        let pause = OutageCheck {
+            work: Work::Restore(id),
+            index: OutageCheck::REQUEST,
+            problem: "the chiller has restarted".into(),
+        };
+        apply(&mut machine, LogCommand::ReportOutageCheck(pause));
+        assert!(machine.is_paused_by_outage(&Work::Restore(id)));
+
+        let is_ready = ready(&machine, &takeover, false).contains(&2);
+        assert_eq!(is_ready, passes, "{action}");
+    }
 }
 
 #[test]
