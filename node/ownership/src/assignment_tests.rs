@@ -6,9 +6,9 @@ use labkeeper_machine::{
     RequestOrigin, SetpointRequest,
 };
 use labkeeper_model::site::{
-    Access, DeviceSpec, Register, SegmentSpec, SiteSpec, Table, TagSpec, ValueType,
+    Access, ActionSpec, DeviceSpec, Register, SegmentSpec, SiteSpec, Table, TagSpec, ValueType,
 };
-use labkeeper_model::{CommandId, LeaseTerms, Name, TagPath, Timestamp, Value};
+use labkeeper_model::{CommandId, LeaseTerms, Name, Revision, TagPath, Timestamp, Value};
 
 fn assigned(epoch: Epoch, mode: AssignmentMode) -> (String, Assignment) {
     (format!("s{epoch}"), Assignment { epoch, mode })
@@ -452,7 +452,10 @@ fn add_actions(machine: &mut Machine) -> Takeover {
     let tags = &mut site.devices.get_mut("chiller").expect("the device").tags;
     tags.extend([(name("purge"), action(0)), (name("halt"), action(1))]);
     let off = TagSpec {
-        safe: Some(Value::Bool(true)),
+        action: Some(Box::new(ActionSpec {
+            safe: true,
+            ..ActionSpec::default()
+        })),
         ..action(2)
     };
     tags.insert(name("off"), off);
@@ -595,7 +598,7 @@ fn only_a_safe_action_passes_the_setpoint_of_a_paused_restore() {
             unit: String::new(),
             wait: true,
             before: None,
-            revision: labkeeper_model::Revision(0),
+            revision: Revision(0),
         };
         let restore = RestoreRequest {
             id,
