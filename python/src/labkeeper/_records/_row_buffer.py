@@ -90,19 +90,20 @@ def to_cells(
     unsettled_tags = set(unsettled)
     cells: dict[str, Cell] = {"time": (_TIME, None, 1, _pack_int(int(time_s * 1e6) * 1_000))}
     for name, value in row.items():
-        # This is the most common value, and it needs none of the checks below.
-        if type(value) is float:
-            cells[name] = _FLOAT, None, 1, _pack_float(value)
+        # A float, alone or with its unit, is the most common value. It needs none of the checks
+        # below.
+        reading, given_unit = value if _is_pair(value) else (value, None)
+        if type(reading) is float:
+            cells[name] = _FLOAT, given_unit, 1, _pack_float(reading)
             continue
 
-        reading = value[0] if _is_pair(value) else value
         if isinstance(reading, Reading):
             unsettled_tags.update(reading.unsettled)
             if not reading.is_good:
                 cells[f"{name}{QUALITY_SUFFIX}"] = _to_cell(name, reading.quality, None)
             if reading.is_bad and on_bad_reading == "empty":
                 if kind := _kind_of_tag(reading):
-                    unit = value[1] if _is_pair(value) else reading.unit
+                    unit = reading.unit if given_unit is None else given_unit
                     cells[name] = kind, unit, ABSENT, b""
                 continue
 
