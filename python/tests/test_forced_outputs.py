@@ -167,6 +167,28 @@ def test_procedure_does_not_set_an_output_again_that_has_left_its_setpoint(
     assert lab.load_run(run)["level"].tolist() == [5, 6]
 
 
+def test_alarm_of_an_earlier_setpoint_does_not_hide_a_new_loss(tmp_path: Path) -> None:
+    with (
+        start_site(tmp_path, nodes=1) as site,
+        labkeeper.connect(site.endpoints, timeout=60) as lab,
+    ):
+        good(lab, "hall/numbered/state")
+        wait_for_lid(lab, "healthy")
+        lab.set(LEVEL, 4, wait="verified")
+        site.write_register("rack", 0, 0)
+        until(lambda: "system/setpoint-lost/rack" in site.cli("alarms"), "the loss has an alarm")
+
+        # The owner clears that alarm only at its next check, a second after it has raised it.
+        start_to_first_row(lab, "numbered", sets_again=True)
+        site.write_register("rack", 0, 0)
+        until(lambda: lab.read(LEVEL).value == 0, "the level has fallen")
+        lab.set("hall/rack/may_continue", True, wait="verified")
+
+        until(lambda: is_held_back(lab) or level_setpoint(lab) != 5, "the run has decided")
+        assert level_setpoint(lab) == 5
+        until(lambda: LEVEL in site.cli("outage"), "the pause names the output")
+
+
 def test_procedure_does_not_set_a_lost_output_whose_reading_has_become_bad(tmp_path: Path) -> None:
     rack = RACK.replace("safe = 0 }", "safe = 0, invalid = [-1] }")
 

@@ -20,6 +20,9 @@ use std::time::Duration;
 /// tolerance, so its noise would take it out again at once. A margin of one more tolerance covers
 /// any noise that allows a reliable verification.
 const SEPARATE_READBACK_MARGIN: f64 = 2.0;
+/// How long a device must differ before `setpoint-lost` is raised. It is twice the duration of a
+/// takeover, whose policy may write the setpoint again.
+pub(crate) const RAISE_AFTER: Duration = Duration::from_secs(5);
 /// The longest poll interval at which a run waits for the judgement of a reading. That takes two
 /// polls, and a run waits for a minute at most.
 const AWAITED_POLL_MAX: Duration = Duration::from_secs(10);
@@ -229,10 +232,21 @@ impl<'a> VerifiedSetpoint<'a> {
                     .is_some()
         };
 
+        let is_unreported = || {
+            self.machine.would_loss_pause_runs(self.path) || self.has_outdated_alarm(readings.now)
+        };
+
         is_judged_soon
             && (has_left() || self.lacks_position(sample_of))
-            && self.machine.would_loss_pause_runs(self.path)
+            && is_unreported()
             && !self.is_forced()
+    }
+
+    /// Returns whether `setpoint-lost` is still active for an earlier setpoint. The owner clears it
+    /// only at its next check, and cannot report the loss of this one before [`RAISE_AFTER`].
+    fn has_outdated_alarm(&self, now: Timestamp) -> bool {
+        self.machine.is_position_lost(self.path)
+            && now.saturating_since(self.verified_at()) < RAISE_AFTER
     }
 
     /// Returns the other value that a takeover or an interlock has left. It is the best evidence

@@ -4,7 +4,9 @@
 use super::{NAMED_MAX, summary};
 use crate::output::Controllers;
 use crate::telemetry::readings::Readings;
-use crate::telemetry::setpoint_loss::{VerifiedSetpoint, has_device_error, is_checked};
+use crate::telemetry::setpoint_loss::{
+    RAISE_AFTER, VerifiedSetpoint, has_device_error, is_checked,
+};
 use labkeeper_detect::Debounce;
 use labkeeper_machine::alarms::{CAUSES_MAX, SystemReport};
 use labkeeper_machine::{FeatureLevel, lost_position_cause};
@@ -16,9 +18,6 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long a device must differ. It is twice the duration of a takeover, whose policy may write
-/// the setpoint again.
-const RAISE_AFTER: Duration = Duration::from_secs(5);
 /// The longest time that a slow readback gets to return. It covers the overshoot of a
 /// temperature, whose verify timeout can be hours.
 const SETTLE_MAX: Duration = Duration::from_secs(300);
