@@ -36,13 +36,19 @@ tags = ["hall/rack/level"]
 
 
 @contextmanager
-def start_site(folder: Path, nodes: int = 3, rack: str = RACK, **node_env: str) -> Iterator[Site]:
+def start_site(
+    folder: Path,
+    nodes: int = 3,
+    rack: str = RACK,
+    programs: tuple[str, ...] = ("Curve", "Decay", "Numbered"),
+    **node_env: str,
+) -> Iterator[Site]:
     code = Code(ROOT / "python/tests/forced")
     env = {"LABKEEPER_DRIVERS": str(folder / "drivers")}
     tool("install", code.folder, **env)
 
     text = on_free_ports(HEAD + rack)
-    for name in ("Curve", "Decay", "Numbered"):
+    for name in programs:
         keys = {
             "segment": "hall",
             "driver": "python",

@@ -211,6 +211,11 @@ impl ActionJob {
         }
     }
 
+    /// Ends an action that has not started. It takes the place of [`Self::start`].
+    pub fn refuse(&mut self, now: Timestamp, code: ErrorCode, reason: String) {
+        self.fail(CommandState::Failed, now, code, reason);
+    }
+
     /// Handles the commit of this owner's intent, and returns the next step.
     pub fn handle_intent_committed(&mut self) -> Next {
         if self.phase == Phase::CommittingIntent {

@@ -166,8 +166,7 @@ pub fn steps(
 ///
 /// No command overtakes an action on the same device. No action overtakes a setpoint that the same
 /// device does not have yet. Setpoints of different tags do not wait for each other, and nothing
-/// waits for a ramp that has started or is paused. A safe action does not wait for a setpoint of a
-/// paused run or restore. A stop waits for nothing.
+/// waits for a ramp that has started or is paused. A stop waits for nothing.
 pub fn commands(
     machine: &Machine,
     segment: &str,
@@ -212,7 +211,6 @@ pub fn commands_from(
     };
 
     let mut with_command = BTreeSet::new();
-    let mut with_unpaused_command = BTreeSet::new();
     let mut with_action = BTreeSet::new();
     let mut with_stop = BTreeSet::new();
     let mut ready = vec![];
@@ -222,12 +220,10 @@ pub fn commands_from(
         let is_stop = machine.is_stop(record);
         let is_allowed = is_stop || (takeover.is_enabled(device) && machine.hold_admits(record));
 
-        let blocked = if !is_action {
-            &with_action
-        } else if machine.sets_safe_value(record) {
-            &with_unpaused_command
-        } else {
+        let blocked = if is_action {
             &with_command
+        } else {
+            &with_action
         };
         let passes_actions = || {
             !is_action
@@ -246,9 +242,6 @@ pub fn commands_from(
             *cursor = record.log_index.min(*cursor);
         } else if has_action && is_in_progress(machine, record) {
             with_command.insert(device);
-            if !is_setpoint_of_paused_work(machine, record) {
-                with_unpaused_command.insert(device);
-            }
             if is_action {
                 with_action.insert(device);
             }
@@ -263,22 +256,44 @@ pub fn commands_from(
 /// Returns the tag of a later command for a safe state that has to wait for `record`.
 pub fn delayed_safe_command(machine: &Machine, record: &TagCommand) -> Option<TagPath> {
     let record = machine.command(&record.id)?;
-    if !is_in_progress(machine, record) {
+    let later = safe_commands_behind(machine, record).next()?;
+    Some(later.tag.clone())
+}
+
+/// Returns the tag of a safe action that has to wait for `record`, while `record` itself waits with
+/// its run or restore. That wait can last for a day, so `record` must fail. If it were only passed,
+/// it could switch the equipment on again afterwards.
+pub fn safe_action_behind_waiting_work(machine: &Machine, record: &TagCommand) -> Option<TagPath> {
+    let record = machine.command(&record.id)?;
+    if !machine.is_sender_waiting(record) || !machine.is_suspended(record) {
         return None;
     }
 
-    let waits_for_it = |later: &TagCommand| {
+    // A run's own commands keep their order, so that a takeover alone fails none of them.
+    let sender = machine.sender_of(record);
+    safe_commands_behind(machine, record)
+        .find(|later| later.kind == CommandKind::Action && machine.sender_of(later) != sender)
+        .map(|later| later.tag.clone())
+}
+
+fn safe_commands_behind<'a>(
+    machine: &'a Machine,
+    record: &'a TagCommand,
+) -> impl Iterator<Item = &'a Arc<TagCommand>> {
+    let holds_back_others = is_in_progress(machine, record);
+    let waits_for_it = move |later: &TagCommand| {
         later.tag.device() == record.tag.device()
             && (record.kind == CommandKind::Action || later.kind == CommandKind::Action)
             && later.state() == CommandState::Committed
             && !machine.is_stop(later)
     };
+
     machine
         .outstanding_from(record.tag.segment(), record.log_index)
+        .take_while(move |_| holds_back_others)
         .skip_while(|earlier| earlier.id != record.id)
         .skip(1)
-        .find(|later| waits_for_it(later) && machine.sets_safe_value(later))
-        .map(|later| later.tag.clone())
+        .filter(move |later| waits_for_it(later) && machine.sets_safe_value(later))
 }
 
 /// Returns whether a command has waited too long for its turn or its device. Only the owner can end
@@ -332,16 +347,6 @@ fn is_paused_ramp(machine: &Machine, record: &TagCommand) -> bool {
     machine
         .ramp_of(record)
         .is_some_and(|ramp| ramp.state == RampState::Paused || machine.is_suspended(record))
-}
-
-/// Such a setpoint is written only when a user resumes its run or restore. Its deadline can be a day
-/// away, so a safe action would expire behind it.
-fn is_setpoint_of_paused_work(machine: &Machine, record: &TagCommand) -> bool {
-    record.kind == CommandKind::Setpoint
-        && machine.is_suspended(record)
-        && machine
-            .sender_of(record)
-            .is_some_and(|sender| machine.is_paused_by_outage(&sender))
 }
 
 #[cfg(test)]

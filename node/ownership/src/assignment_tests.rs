@@ -586,8 +586,8 @@ fn ramp_that_is_paused_before_its_first_step_holds_back_no_action() {
 }
 
 #[test]
-fn only_a_safe_action_passes_the_setpoint_of_a_paused_restore() {
-    for (action, passes) in [("off", true), ("purge", false)] {
+fn only_a_safe_action_ends_the_setpoint_of_a_paused_restore() {
+    for (action, expected) in [("off", Some(path("cryo/chiller/off"))), ("purge", None)] {
         let (mut machine, ..) = two_node_site();
         let takeover = add_actions(&mut machine);
 
@@ -608,14 +608,19 @@ fn only_a_safe_action_passes_the_setpoint_of_a_paused_restore() {
             rows: vec![row],
             equal_rows: vec![],
         };
-        let setpoint = restore.command_id(0).0[0];
+        let setpoint = restore.command_id(0);
         let origin = RequestOrigin::new("ann", "");
         apply(
             &mut machine,
             Operation::StartRestore(restore).into_command(origin),
         );
         send(&mut machine, 2, action, None);
-        assert_eq!(ready(&machine, &takeover, false), [setpoint]);
+        let ended_by = |machine: &Machine| {
+            let record = machine.command(&setpoint).expect("the setpoint");
+            safe_action_behind_waiting_work(machine, record)
+        };
+        assert_eq!(ready(&machine, &takeover, false), [setpoint.0[0]]);
+        assert_eq!(ended_by(&machine), None);
 
         let pause = OutageCheck {
             work: Work::Restore(id),
@@ -625,8 +630,7 @@ fn only_a_safe_action_passes_the_setpoint_of_a_paused_restore() {
         apply(&mut machine, LogCommand::ReportOutageCheck(pause));
         assert!(machine.is_paused_by_outage(&Work::Restore(id)));
 
-        let is_ready = ready(&machine, &takeover, false).contains(&2);
-        assert_eq!(is_ready, passes, "{action}");
+        assert_eq!(ended_by(&machine), expected);
     }
 }
 

@@ -42,3 +42,19 @@ class Numbered(Procedure):
 
 class Decay(Curve):
     pause_when_forced = False
+
+
+class Purge(Program):
+    """Needs the cooler, and then sends the rack a command that can wait for a long time."""
+
+    is_action = Kept(False)
+
+    def run(self, lab: Lab) -> None:
+        self.once("cool", lab.set, "hall/cooler/level", 5, wait="verified")
+        self.record(level=lab.measure(LEVEL))
+
+        self.until("hall/rack/may_continue", bool)
+        if self.is_action:
+            self.once("purge", lab.call, "hall/rack/purge", expires="1h")
+        else:
+            self.once("purge", lab.set, "hall/rack/flow", 1, wait="verified", expires="1h")

@@ -10,7 +10,7 @@ use labkeeper_host::clock;
 use labkeeper_machine::state::TagCommand;
 use labkeeper_machine::{CommandReport, Machine};
 use labkeeper_model::site::ActionSpec;
-use labkeeper_model::{CommandState, Epoch, Name, Value};
+use labkeeper_model::{CommandState, Epoch, ErrorCode, Name, Value};
 use labkeeper_ownership::action::{ActionJob, CallEnd, Next, uncounted_before};
 use labkeeper_ownership::job::Event;
 use labkeeper_ownership::report::state_report;
@@ -113,6 +113,12 @@ impl Runner {
                 }
             };
         }
+    }
+
+    /// Ends an action without committing an intent, so that no owner can send it.
+    pub(super) async fn cancel_action(&self, mut action: ActionJob, reason: String) {
+        action.refuse(clock::now(), ErrorCode::Cancelled, reason);
+        self.send_reports(action.take_reports(), true).await;
     }
 
     /// Returns how many earlier actions on the same counter had not been counted yet when this one

@@ -76,6 +76,10 @@ impl Execution {
                         tracing::debug!(tag = %runner.record.tag, reason, "an action waits");
                     }
 
+                    if let Some(reason) = runner.reason_to_cancel() {
+                        return runner.cancel_action(action_run.action, reason).await;
+                    }
+
                     // A safe value ends an action that waits for a verdict, and does not pass it.
                     if !runner.awaits_verdict() {
                         runner.allow_passing();

@@ -18,7 +18,7 @@ use labkeeper_machine::log_command::CommandReport;
 use labkeeper_machine::state::TagCommand;
 use labkeeper_model::command::LOG_TARGET;
 use labkeeper_model::{CommandState, ErrorCode, Name, Sample, Timestamp, Value};
-use labkeeper_ownership::assignment::delayed_safe_command;
+use labkeeper_ownership::assignment::{delayed_safe_command, safe_action_behind_waiting_work};
 use labkeeper_ownership::job::{Event, Timed, current_value};
 use labkeeper_ownership::output::Suspension;
 use std::sync::Arc;
@@ -217,6 +217,9 @@ impl Runner {
         if let Some(blocked) = self.interlock_event(self.target(&value)) {
             return Some(blocked);
         }
+        if let Some(reason) = self.reason_to_cancel() {
+            return Some(Event::Refused(ErrorCode::Cancelled, reason));
+        }
 
         let outcome = match link {
             // A stop skips the check for restarted devices, because nothing may delay it.
@@ -344,6 +347,16 @@ impl Runner {
                 None => Event::NotSent(blocked.reason),
             },
         )
+    }
+
+    /// Returns why a command that waits after an outage must end before its deadline.
+    pub(super) fn reason_to_cancel(&self) -> Option<String> {
+        let cluster = &self.segment.context.cluster;
+        let safe =
+            cluster.read(|machine| safe_action_behind_waiting_work(machine, &self.record))?;
+        Some(format!(
+            "it was waiting after an outage, and the safe action {safe} was waiting behind it"
+        ))
     }
 
     /// Returns whether the command has not started, and an interlock of its tag has no verdict yet.
