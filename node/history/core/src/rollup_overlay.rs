@@ -80,7 +80,7 @@ struct RollupsByHour {
 
 impl RollupsByHour {
     fn add_new_rows(&mut self, base: &Rows) {
-        for (row, _) in base.rollups.range(self.next_row..) {
+        for (row, rollup) in base.rollups.range(self.next_row..) {
             // A day's rollups can start just before its midnight. That first rollup does not show
             // that the previous day has expired too.
             let time_ms = base.time_ms[*row];
@@ -90,7 +90,7 @@ impl RollupsByHour {
 
             let hour = self.hours.entry(hour_of(time_ms)).or_default();
             hour.rows.push(*row);
-            hour.layers.extend(Hour::read(base, *row));
+            hour.layers.push(Hour::new(base, *row, *rollup));
         }
         self.next_row = base.len();
     }
@@ -347,14 +347,17 @@ struct Hour {
 
 impl Hour {
     fn read(rows: &Rows, row: usize) -> Option<Self> {
-        let rollup = *rows.rollups.get(&row)?;
-        Some(Self {
+        Some(Self::new(rows, row, *rows.rollups.get(&row)?))
+    }
+
+    fn new(rows: &Rows, row: usize, rollup: Rollup) -> Self {
+        Self {
             from_ms: rows.time_ms[row],
             mean: rows.value[row],
             quality_byte: rows.quality_byte[row],
             rollup,
             overlaps: false,
-        })
+        }
     }
 
     /// Aggregates the overlay's rows of one hour, as its own rollups will. Returns `None` for text.

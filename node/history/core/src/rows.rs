@@ -21,6 +21,13 @@ pub struct Rollup {
     pub has_imports: bool,
 }
 
+impl Rollup {
+    /// Returns the end of the interval, for a row that starts at `time_ms`.
+    pub(crate) const fn end_ms(&self, time_ms: i64) -> i64 {
+        (time_ms.div_euclid(self.interval_ms) + 1) * self.interval_ms
+    }
+}
+
 /// The value that holds at the end of a rollup.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct LastValue {
@@ -135,9 +142,8 @@ impl Rows {
     /// Returns the exclusive end time of a row. A rollup ends with its interval.
     pub(crate) fn end(&self, row: usize) -> i64 {
         let time = self.time_ms[row];
-        self.rollups.get(&row).map_or(time + 1, |rollup| {
-            (time.div_euclid(rollup.interval_ms) + 1) * rollup.interval_ms
-        })
+        let rollup = self.rollups.get(&row);
+        rollup.map_or(time + 1, |rollup| rollup.end_ms(time))
     }
 
     /// Returns the period from the first row to the end of the last.
@@ -157,17 +163,23 @@ impl Rows {
                 .range(rows.clone())
                 .map(|(row, text)| (target_start + row - source_start, text.clone())),
         );
-        self.rollups.extend(
-            other
-                .rollups
-                .range(rows.clone())
-                .map(|(row, rollup)| (target_start + row - source_start, *rollup)),
-        );
+        let rollups = other.rollups.range(rows.clone());
+        self.add_rollups(rollups.map(|(row, rollup)| (target_start + row - source_start, *rollup)));
 
         self.time_ms.extend_from_slice(&other.time_ms[rows.clone()]);
         self.value.extend_from_slice(&other.value[rows.clone()]);
         self.quality_byte
             .extend_from_slice(&other.quality_byte[rows]);
+    }
+
+    /// Makes rows rollups. Each item has the index of its row.
+    fn add_rollups(&mut self, rollups: impl IntoIterator<Item = (usize, Rollup)>) {
+        // A new map is built in one pass, but `extend` searches for the place of each item.
+        if self.rollups.is_empty() {
+            self.rollups = rollups.into_iter().collect();
+        } else {
+            self.rollups.extend(rollups);
+        }
     }
 
     /// Sorts the rows by time. Timestamps can repeat after a clock was set back. Of two rows with

@@ -44,8 +44,8 @@ pub(crate) fn steps<'r>(
         let time_ms = rows.time_ms[row];
         let rollup = rollups.next_if(|(at, _)| **at == row);
 
-        let to_ms = if rollup.is_some() {
-            rows.end(row)
+        let to_ms = if let Some((_, rollup)) = rollup {
+            rollup.end_ms(time_ms)
         } else {
             let next_ms = rows.time_ms.get(row + 1).copied().unwrap_or(period.end);
             while gaps.next_if(|gap| gap.to_ms <= time_ms).is_some() {}

@@ -3,7 +3,6 @@
 
 use labkeeper_model::{Quality, Value};
 use labkeeper_proto::v1;
-use std::sync::LazyLock;
 
 /// An f64 cannot represent every integer above this.
 const EXACT_INTEGER_MAX: u64 = 1 << 53;
@@ -45,7 +44,8 @@ impl QualityByte {
 
     /// Returns whether the quality is bad.
     pub fn is_bad(self) -> bool {
-        matches!(self.quality(), Quality::Bad(_))
+        // A long query checks every sample, and most are good.
+        self != Self::GOOD && matches!(self.quality(), Quality::Bad(_))
     }
 
     /// Returns the worse of two qualities.
@@ -77,17 +77,7 @@ impl QualityByte {
     /// Returns whether the value is a number whose quality is not bad, so that it can be plotted
     /// and aggregated.
     pub fn is_usable_number(self) -> bool {
-        /// A lookup table, because a long query checks every sample.
-        static IS_USABLE: LazyLock<[bool; 256]> = LazyLock::new(|| {
-            let is_usable = |quality_byte: QualityByte| {
-                !quality_byte.is_empty() && !quality_byte.is_text() && !quality_byte.is_bad()
-            };
-            std::array::from_fn(|quality_byte| {
-                u8::try_from(quality_byte)
-                    .is_ok_and(|quality_byte| is_usable(QualityByte(quality_byte)))
-            })
-        });
-        IS_USABLE[usize::from(self.0)]
+        !self.is_empty() && !self.is_text() && !self.is_bad()
     }
 }
 

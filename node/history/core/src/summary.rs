@@ -126,12 +126,14 @@ pub(crate) fn summarize_intervals<'r>(
     interval_ms: i64,
 ) -> Vec<Summary> {
     let mut summaries: Vec<Summary> = vec![];
+    // The open summary stays outside the list, so that the compiler can keep it in registers.
+    let mut open: Option<Summary> = None;
     let mut interval = 0..0;
 
     for mut rest in steps {
         loop {
-            let is_new = !interval.contains(&rest.from_ms);
-            if is_new {
+            if !interval.contains(&rest.from_ms) {
+                summaries.extend(open.take());
                 let start_ms = rest.from_ms.div_euclid(interval_ms) * interval_ms;
                 interval = start_ms..start_ms + interval_ms;
             }
@@ -140,9 +142,9 @@ pub(crate) fn summarize_intervals<'r>(
                 to_ms: rest.to_ms.min(interval.end),
                 ..rest
             });
-            match summaries.last_mut().filter(|_| !is_new) {
+            match &mut open {
                 Some(summary) => summary.append(&part),
-                None => summaries.push(part),
+                None => open = Some(part),
             }
 
             if rest.to_ms <= interval.end || rest.rollup.is_some() {
@@ -151,5 +153,7 @@ pub(crate) fn summarize_intervals<'r>(
             rest.from_ms = interval.end;
         }
     }
+
+    summaries.extend(open);
     summaries
 }
