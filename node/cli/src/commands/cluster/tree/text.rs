@@ -1,10 +1,11 @@
 //! Formats a supervision tree as text: one line per task, indented below its supervisor and
-//! truncated to a typical screen width.
+//! truncated to a typical screen width. A failure that does not fit follows the table in full.
 
 use super::json::state;
 use crate::output::value::span;
 use crate::output::{columns, printable, row};
 use labkeeper_proto::v1;
+use std::iter::zip;
 use std::time::Duration;
 
 /// The maximum line width. It fits a terminal that fills half of a typical screen. The last column,
@@ -27,23 +28,30 @@ pub(super) fn lines(tree: &v1::Tree) -> Vec<String> {
         tree.node,
         span(Duration::from_millis(tree.now_ms))
     );
+    let below_header = table.iter().skip(1);
+    let reasons: Vec<String> = zip(&tree.children, below_header)
+        .flat_map(|(child, row)| full_reason(child, &printable(row)))
+        .map(|line| printable(&line).into_owned())
+        .collect();
+
     std::iter::once(title)
         .chain(table)
-        .chain(tree.children.iter().flat_map(traceback))
         .map(|line| truncate(&printable(&line)))
+        .chain(reasons)
         .collect()
 }
 
-/// Returns a multi-line exit reason, such as the traceback of a Python driver, for printing below
-/// the table.
-fn traceback(child: &v1::TreeChild) -> Vec<String> {
-    let Some(exit) = child
-        .last_exit
-        .as_ref()
-        .filter(|exit| exit.reason.contains('\n'))
-    else {
+/// Returns an exit reason that its row cannot show, such as the traceback of a Python driver. The
+/// remedy is often at its end.
+fn full_reason(child: &v1::TreeChild, row: &str) -> Vec<String> {
+    let Some(exit) = &child.last_exit else {
         return vec![];
     };
+
+    let is_cut = exit.abnormal && !fits(row);
+    if !is_cut && !exit.reason.contains('\n') {
+        return vec![];
+    }
 
     let lines = exit.reason.lines().map(|line| format!("  {line}"));
     [String::new(), format!("{}:", child.path)]
@@ -52,8 +60,12 @@ fn traceback(child: &v1::TreeChild) -> Vec<String> {
         .collect()
 }
 
+fn fits(line: &str) -> bool {
+    line.chars().count() <= WIDTH_MAX
+}
+
 fn truncate(line: &str) -> String {
-    if line.chars().count() <= WIDTH_MAX {
+    if fits(line) {
         return line.to_owned();
     }
     line.chars().take(WIDTH_MAX - 1).chain(['…']).collect()
@@ -167,7 +179,7 @@ mod tests {
             let squeezed = line.split_whitespace().collect::<Vec<_>>().join(" ");
             assert!(squeezed.starts_with(expected), "{line}");
         }
-        let indents: Vec<_> = lines[2..]
+        let indents: Vec<_> = lines[2..expected.len()]
             .iter()
             .map(|line| line.len() - line.trim_start().len())
             .collect();
@@ -175,16 +187,20 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_truncated_and_contain_no_newlines() {
-        let mut tree = sample();
-        let exit = tree.children[4].last_exit.as_mut().expect("an exit");
-        exit.reason = "panicked: one\ntwo ".to_owned() + &"x".repeat(300);
-        for line in lines(&tree) {
-            assert!(
-                line.chars().count() <= WIDTH_MAX && !line.contains('\n'),
-                "{line}"
-            );
+    fn long_reason_is_cut_in_the_table_and_complete_below_it() {
+        let remedy = "x".repeat(300);
+
+        for start in ["panicked: one\ntwo", "failed:"] {
+            let mut tree = sample();
+            let exit = tree.children[4].last_exit.as_mut().expect("an exit");
+            exit.reason = format!("{start} {remedy}");
+
+            let lines = lines(&tree);
+            let (table, below) = lines.split_at(tree.children.len() + 2);
+            assert!(table.iter().all(|line| fits(line)), "{table:#?}");
+            assert!(table[6].ends_with('…'));
+            assert!(below.iter().any(|line| line.ends_with(&remedy)));
+            assert!(lines.iter().all(|line| !line.contains('\n')));
         }
-        assert!(lines(&tree)[6].ends_with('…'));
     }
 }
