@@ -63,6 +63,14 @@ class Probe(Driver):
         return self.helper.pid
 
     @tag
+    def hoard(self) -> int:
+        return 0
+
+    @hoard.write
+    def write_hoard(self, mebibytes):
+        self.hoarded = b"x" * (mebibytes << 20)
+
+    @tag
     def heater(self) -> int:
         return 0
 
@@ -76,9 +84,12 @@ TAGS = {
     "lot": 'type = "f64"',
     "hooked_in": 'type = "i64"',
     "daemon": 'type = "i64"',
+    "hoard": 'type = "i64"\naccess = "rw"',
     "heater": 'type = "i64"\naccess = "rw"\nlimits = { min = 0, max = 9 }\nsafe = 0',
 }
 LAUNCHER = '[drivers]\nlauncher = "../sock"'
+# Runs a command in the control group that precedes it.
+JOIN_GROUP = ["sh", "-c", 'echo $$ >"$0/cgroup.procs" && exec "$@"']
 FORK_SERVER = "runtime/labkeeper/driver/_fork_server.py"
 
 
@@ -316,8 +327,39 @@ def cgroup_of(pid):
     return Path(f"/proc/{pid}/cgroup").read_text().rpartition("/")[2].strip()
 
 
+def test_memory_limit_ends_only_its_device_and_is_named(unit_cgroup, start, installed, tmp_path):
+    if not (unit_cgroup / "memory.max").exists():
+        pytest.skip("unsupported: it needs the memory controller of cgroup v2")
+    (unit_cgroup / "memory.swap.max").write_text("0")
+
+    with launcher_socket(tmp_path, installed) as start_unit:
+        site, lab = start(two_probes(installed, ["pid", "hoard"]), LAUNCHER)
+        start_unit(*JOIN_GROUP, unit_cgroup, LABKEEPER_DRIVER_MEMORY_MAX="64M")
+        first, second = pids(lab)
+
+        lab.set("hall/a/hoard", 200, expires="2s")
+        good(lab, "hall/a/pid", lambda pid: pid != first)
+        assert "ran out of memory, with a limit of 64 MiB" in site.cli("tree")
+        assert lab.measure("hall/b/pid").value == second
+
+
+def test_limit_that_cgroup_v2_cannot_apply_gives_each_device_a_unit(
+    unit_cgroup, start, installed, tmp_path
+):
+    if (unit_cgroup / "memory.max").exists():
+        pytest.skip("unsupported: it needs a cgroup v2 without the memory controller")
+
+    with launcher_socket(tmp_path, installed) as start_unit:
+        _, lab = start(HEAD + probe(installed, "a"), LAUNCHER)
+        assert start_unit(*JOIN_GROUP, unit_cgroup, LABKEEPER_DRIVER_MEMORY_MAX="64M").wait(60) == 0
+        unit = start_unit(*JOIN_GROUP, unit_cgroup, LABKEEPER_DRIVER_MEMORY_MAX="64M")
+
+        [pid] = pids(lab, "a")
+        assert (parent_of(pid), cgroup_of(pid)) == (unit.pid, unit_cgroup.name)
+
+
 def test_one_unit_forks_all_devices_and_keeps_them_apart(unit_cgroup, start, installed, tmp_path):
-    in_group = ["sh", "-c", 'echo $$ >"$0/cgroup.procs" && exec "$@"', unit_cgroup]
+    in_group = [*JOIN_GROUP, unit_cgroup]
     with launcher_socket(tmp_path, installed) as start_unit:
         site, lab = start(two_probes(installed, ["pid", "daemon"]), LAUNCHER)
         unit = start_unit(*in_group, LABKEEPER_DRIVER_MEMORY_MAX="max")
