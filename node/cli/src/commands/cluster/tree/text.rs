@@ -197,7 +197,9 @@ mod tests {
 
             let lines = lines(&tree);
             let (table, below) = lines.split_at(tree.children.len() + 2);
-            assert!(table.iter().all(|line| fits(line)), "{table:#?}");
+            for line in table {
+                assert!(line.chars().count() <= WIDTH_MAX, "{line}");
+            }
             assert!(table[6].ends_with('…'));
             assert!(below.iter().any(|line| line.ends_with(&remedy)));
             assert!(lines.iter().all(|line| !line.contains('\n')));
