@@ -218,7 +218,10 @@ pub fn commands_from(
         let device = record.tag.device();
         let is_action = record.kind == CommandKind::Action;
         let is_stop = machine.is_stop(record);
-        let is_allowed = is_stop || (takeover.is_enabled(device) && machine.hold_admits(record));
+        // Such a command needs a job that ends it, also under a hold. The safe action waits for that.
+        let must_end = has_action && safe_action_behind_waiting_work(machine, record).is_some();
+        let is_admitted = must_end || machine.hold_admits(record);
+        let is_allowed = is_stop || (takeover.is_enabled(device) && is_admitted);
 
         let blocked = if is_action {
             &with_command
@@ -240,7 +243,7 @@ pub fn commands_from(
             // The command can become ready without a new log entry, so the next call must see it
             // again.
             *cursor = record.log_index.min(*cursor);
-        } else if has_action && is_in_progress(machine, record) {
+        } else if must_end || (has_action && is_in_progress(machine, record)) {
             with_command.insert(device);
             if is_action {
                 with_action.insert(device);
@@ -256,32 +259,75 @@ pub fn commands_from(
 /// Returns the tag of a later command for a safe state that has to wait for `record`.
 pub fn delayed_safe_command(machine: &Machine, record: &TagCommand) -> Option<TagPath> {
     let record = machine.command(&record.id)?;
-    let later = safe_commands_behind(machine, record).next()?;
-    Some(later.tag.clone())
-}
-
-/// Returns the tag of a safe action that has to wait for `record`, while `record` itself waits with
-/// its run or restore. That wait can last for a day, so `record` must fail. If it were only passed,
-/// it could switch the equipment on again afterwards.
-pub fn safe_action_behind_waiting_work(machine: &Machine, record: &TagCommand) -> Option<TagPath> {
-    let record = machine.command(&record.id)?;
-    if !machine.is_sender_waiting(record) || !machine.is_suspended(record) {
+    if !is_in_progress(machine, record) {
         return None;
     }
 
-    // A run's own commands keep their order, so that a takeover alone fails none of them.
+    let later = safe_commands_after(machine, record).next()?;
+    Some(later.tag.clone())
+}
+
+/// Returns the tag of a later safe action, for which the owner must end `record` instead of sending
+/// it. `record` then waits with its run or restore, which can last for a day. If it were only
+/// passed, it could switch the equipment on again afterwards.
+pub fn safe_action_behind_waiting_work(machine: &Machine, record: &TagCommand) -> Option<TagPath> {
+    let record = machine.command(&record.id)?;
+    if !waits_with_its_sender(machine, record) {
+        return None;
+    }
+
+    safe_action_of_another_sender(machine, record)
+}
+
+/// Like [`safe_action_behind_waiting_work`], for a command that the owner has tried to send in vain.
+/// Its device is busy or unreachable, and would get the command just before the safe action.
+pub fn safe_action_behind_unsent_command(
+    machine: &Machine,
+    record: &TagCommand,
+) -> Option<TagPath> {
+    let record = machine.command(&record.id)?;
+    let leads_to_safety = machine.sets_safe_value(record) || machine.is_stop(record);
+    if leads_to_safety || !is_in_progress(machine, record) {
+        return None;
+    }
+
+    safe_action_of_another_sender(machine, record)
+}
+
+/// The commands of one run or user keep their order, so that an outage alone fails none of them.
+fn safe_action_of_another_sender(machine: &Machine, record: &TagCommand) -> Option<TagPath> {
     let sender = machine.sender_of(record);
-    safe_commands_behind(machine, record)
-        .find(|later| later.kind == CommandKind::Action && machine.sender_of(later) != sender)
+    let is_from_another =
+        |later: &TagCommand| later.actor != record.actor || machine.sender_of(later) != sender;
+
+    safe_commands_after(machine, record)
+        .find(|later| later.kind == CommandKind::Action && is_from_another(later))
         .map(|later| later.tag.clone())
 }
 
-fn safe_commands_behind<'a>(
+/// Returns whether a command's run or restore keeps it from being sent.
+fn waits_with_its_sender(machine: &Machine, record: &TagCommand) -> bool {
+    let is_unwritten = matches!(
+        record.state(),
+        CommandState::Committed | CommandState::Dispatched
+    );
+    if !is_unwritten || !machine.is_sender_waiting(record) {
+        return false;
+    }
+
+    match record.kind {
+        // The intent precedes the send, so only the job knows whether a dispatched action is unsent.
+        CommandKind::Action => !machine.is_stop(record),
+        CommandKind::Setpoint => machine.is_suspended(record),
+    }
+}
+
+/// Returns the later commands for a safe state that must keep their order with `record`.
+fn safe_commands_after<'a>(
     machine: &'a Machine,
     record: &'a TagCommand,
 ) -> impl Iterator<Item = &'a Arc<TagCommand>> {
-    let holds_back_others = is_in_progress(machine, record);
-    let waits_for_it = move |later: &TagCommand| {
+    let is_ordered = move |later: &TagCommand| {
         later.tag.device() == record.tag.device()
             && (record.kind == CommandKind::Action || later.kind == CommandKind::Action)
             && later.state() == CommandState::Committed
@@ -290,10 +336,9 @@ fn safe_commands_behind<'a>(
 
     machine
         .outstanding_from(record.tag.segment(), record.log_index)
-        .take_while(move |_| holds_back_others)
         .skip_while(|earlier| earlier.id != record.id)
         .skip(1)
-        .filter(move |later| waits_for_it(later) && machine.sets_safe_value(later))
+        .filter(move |later| is_ordered(later) && machine.sets_safe_value(later))
 }
 
 /// Returns whether a command has waited too long for its turn or its device. Only the owner can end

@@ -585,53 +585,80 @@ fn ramp_that_is_paused_before_its_first_step_holds_back_no_action() {
     assert_eq!(ready(&machine, &takeover, false), [1, 2]);
 }
 
+const RESTORE: CommandId = CommandId([1; 16]);
+
+/// Starts a restore of one setpoint, and returns the id of its command.
+fn start_restore(machine: &mut Machine) -> CommandId {
+    let row = RestoreRow {
+        tag: path("cryo/chiller/setpoint"),
+        value: Value::F64(7.0),
+        unit: String::new(),
+        wait: true,
+        before: None,
+        revision: Revision(0),
+    };
+    let restore = RestoreRequest {
+        id: RESTORE,
+        preset: name("cold"),
+        undoes: None,
+        deadline: Timestamp::from_millis(9_000),
+        rows: vec![row],
+        equal_rows: vec![],
+    };
+
+    let setpoint = restore.command_id(0);
+    let origin = RequestOrigin::new("ann", "");
+    apply(
+        machine,
+        Operation::StartRestore(restore).into_command(origin),
+    );
+    setpoint
+}
+
+fn pause_restore(machine: &mut Machine) {
+    let pause = OutageCheck {
+        work: Work::Restore(RESTORE),
+        index: OutageCheck::REQUEST,
+        problem: "the chiller has restarted".into(),
+    };
+    apply(machine, LogCommand::ReportOutageCheck(pause));
+    assert!(machine.is_paused_by_outage(&Work::Restore(RESTORE)));
+}
+
+fn ended_by(machine: &Machine, command: &CommandId) -> Option<TagPath> {
+    safe_action_behind_waiting_work(machine, machine.command(command).expect("a command"))
+}
+
 #[test]
 fn only_a_safe_action_ends_the_setpoint_of_a_paused_restore() {
     for (action, expected) in [("off", Some(path("cryo/chiller/off"))), ("purge", None)] {
         let (mut machine, ..) = two_node_site();
         let takeover = add_actions(&mut machine);
+        let setpoint = start_restore(&mut machine);
 
-        let id = CommandId([1; 16]);
-        let row = RestoreRow {
-            tag: path("cryo/chiller/setpoint"),
-            value: Value::F64(7.0),
-            unit: String::new(),
-            wait: true,
-            before: None,
-            revision: Revision(0),
-        };
-        let restore = RestoreRequest {
-            id,
-            preset: name("cold"),
-            undoes: None,
-            deadline: Timestamp::from_millis(9_000),
-            rows: vec![row],
-            equal_rows: vec![],
-        };
-        let setpoint = restore.command_id(0);
-        let origin = RequestOrigin::new("ann", "");
-        apply(
-            &mut machine,
-            Operation::StartRestore(restore).into_command(origin),
-        );
         send(&mut machine, 2, action, None);
-        let ended_by = |machine: &Machine| {
-            let record = machine.command(&setpoint).expect("the setpoint");
-            safe_action_behind_waiting_work(machine, record)
-        };
         assert_eq!(ready(&machine, &takeover, false), [setpoint.0[0]]);
-        assert_eq!(ended_by(&machine), None);
+        assert_eq!(ended_by(&machine, &setpoint), None);
 
-        let pause = OutageCheck {
-            work: Work::Restore(id),
-            index: OutageCheck::REQUEST,
-            problem: "the chiller has restarted".into(),
-        };
-        apply(&mut machine, LogCommand::ReportOutageCheck(pause));
-        assert!(machine.is_paused_by_outage(&Work::Restore(id)));
-
-        assert_eq!(ended_by(&machine), expected);
+        pause_restore(&mut machine);
+        assert_eq!(ended_by(&machine, &setpoint), expected);
     }
+}
+
+#[test]
+fn unsent_command_ends_only_for_the_safe_action_of_another_sender() {
+    let (mut machine, ..) = two_node_site();
+    add_actions(&mut machine);
+    let setpoint = start_restore(&mut machine);
+    send(&mut machine, 2, "purge", None);
+    send(&mut machine, 3, "off", None);
+
+    let ended_by = |command: CommandId| {
+        let record = machine.command(&command).expect("a command");
+        safe_action_behind_unsent_command(&machine, record)
+    };
+    assert_eq!(ended_by(setpoint), Some(path("cryo/chiller/off")));
+    assert_eq!(ended_by(CommandId([2; 16])), None);
 }
 
 #[test]

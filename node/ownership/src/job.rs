@@ -33,8 +33,8 @@ use labkeeper_machine::log_command::CommandReport;
 use labkeeper_machine::state::TagCommand;
 use labkeeper_model::site::{TagSpec, Verify};
 use labkeeper_model::{
-    CommandState, Epoch, ErrorCode, Message, Quality, Sample, Timestamp, UncertainReason, Value,
-    msg,
+    CommandState, Epoch, ErrorCode, Message, Quality, Sample, TagPath, Timestamp, UncertainReason,
+    Value, msg,
 };
 use std::time::Duration;
 
@@ -280,6 +280,11 @@ impl SetpointJob {
                 self.last_error = error;
                 self.write_or_give_up(now, BUSY_RETRY_DELAY)
             }
+            // This code says that the command was not executed.
+            Event::Refused(ErrorCode::Cancelled, error) if self.is_in_doubt() => {
+                self.last_error = error;
+                self.give_up(now)
+            }
             Event::Refused(code, error) => self.fail(CommandState::Failed, now, code, error),
             // The device may have acted in both cases, so the readback decides whether to send
             // again.
@@ -287,6 +292,21 @@ impl SetpointJob {
                 self.handle_lost_response(error, now)
             }
         }
+    }
+
+    /// Ends the wait for the readback of an unconfirmed write, because a safe action waits behind
+    /// it. The readback may take an hour. Returns `None` until it has had the usual time.
+    pub(crate) fn end_for(&mut self, safe_action: &TagPath, now: Timestamp) -> Option<Next> {
+        let Phase::Verifying { until } = self.phase else {
+            return None;
+        };
+        let usual_end = until.saturating_add(TagSpec::VERIFY_TIMEOUT_DEFAULT);
+        if self.was_written || now.saturating_add(self.verify_timeout()) < usual_end {
+            return None;
+        }
+
+        self.last_error = format!("the safe action {safe_action} could not wait for its readback");
+        Some(self.give_up(now))
     }
 
     /// Handles the device's statement about the move. Call it before the [`Event::Read`] to which
@@ -387,6 +407,12 @@ impl SetpointJob {
         } else {
             self.write_or_give_up(now, TagSpec::VERIFY_TIMEOUT_DEFAULT)
         }
+    }
+
+    /// Returns whether the device may have the value, although no reading has shown it. A separate
+    /// readback can lag by its whole timeout.
+    const fn is_in_doubt(&self) -> bool {
+        self.may_be_written && !self.is_own_readback
     }
 
     fn mark_sent(&mut self, at: Timestamp) {

@@ -398,6 +398,67 @@ fn a_refusal_by_the_device_is_final() {
 }
 
 #[test]
+fn only_an_unsent_setpoint_ends_as_cancelled() {
+    let cancellation = || Event::Refused(ErrorCode::Cancelled, "a safe action waits".into());
+
+    let mut unsent = job(CommandState::Committed, None, false);
+    let _ = unsent.start(ms(0));
+    assert_eq!(unsent.handle(cancellation(), ms(5)), Next::End);
+    assert_eq!(states(&mut unsent), [CommandState::Failed]);
+
+    let mut unconfirmed = job(CommandState::Committed, None, false);
+    let _ = unconfirmed.start(ms(0));
+    let _ = unconfirmed.handle(Event::MayHaveReached("timeout".into()), ms(300));
+    assert_eq!(unconfirmed.handle(cancellation(), ms(2_300)), Next::End);
+    assert_eq!(
+        states(&mut unconfirmed),
+        [CommandState::Dispatched, CommandState::Unknown]
+    );
+}
+
+#[test]
+fn inherited_setpoint_with_a_lagging_readback_does_not_end_as_cancelled() {
+    let mut job = job(CommandState::Committed, slow_readback(), true);
+    let _ = job.start(ms(0));
+    assert_eq!(
+        job.handle(reads(5.0, 3), ms(3)),
+        Next::Write(Duration::ZERO)
+    );
+
+    let cancellation = Event::Refused(ErrorCode::Cancelled, "a safe action waits".into());
+    assert_eq!(job.handle(cancellation, ms(5)), Next::End);
+    assert_eq!(states(&mut job), [CommandState::Unknown]);
+}
+
+fn slow_readback() -> Option<Verify> {
+    Some(Verify {
+        readback: Name::new("temperature").expect("a name"),
+        timeout: Duration::from_hours(1),
+        ..verify()?
+    })
+}
+
+#[test]
+fn only_an_unconfirmed_write_stops_waiting_for_a_safe_action() {
+    let off = TagPath::parse("cryo/chiller-1/off").expect("a path");
+
+    let mut unconfirmed = job(CommandState::Committed, slow_readback(), false);
+    let _ = unconfirmed.start(ms(0));
+    let _ = unconfirmed.handle(Event::MayHaveReached("timeout".into()), ms(300));
+    assert_eq!(unconfirmed.end_for(&off, ms(2_299)), None);
+    assert_eq!(unconfirmed.end_for(&off, ms(2_300)), Some(Next::End));
+    assert_eq!(
+        states(&mut unconfirmed),
+        [CommandState::Dispatched, CommandState::Unknown]
+    );
+
+    let mut confirmed = job(CommandState::Committed, slow_readback(), false);
+    let _ = confirmed.start(ms(0));
+    let _ = confirmed.handle(Event::Written(ms(300)), ms(300));
+    assert_eq!(confirmed.end_for(&off, ms(9_000)), None);
+}
+
+#[test]
 fn a_tag_that_cannot_be_read_back_ends_at_written() {
     let mut job = job(CommandState::Committed, None, true);
     assert_eq!(job.start(ms(0)), Next::Write(Duration::ZERO));

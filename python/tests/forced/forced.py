@@ -47,14 +47,14 @@ class Decay(Curve):
 class Purge(Program):
     """Needs the cooler, and then sends the rack a command that can wait for a long time."""
 
-    is_action = Kept(False)
+    command = Kept("")
 
     def run(self, lab: Lab) -> None:
         self.once("cool", lab.set, "hall/cooler/level", 5, wait="verified")
         self.record(level=lab.measure(LEVEL))
 
         self.until("hall/rack/may_continue", bool)
-        if self.is_action:
+        if self.command == "purge":
             self.once("purge", lab.call, "hall/rack/purge", expires="1h")
         else:
-            self.once("purge", lab.set, "hall/rack/flow", 1, wait="verified", expires="1h")
+            self.once("purge", lab.set, f"hall/rack/{self.command}", 1, wait="verified", expires="1h")

@@ -53,9 +53,6 @@ impl Runner {
     /// Runs the action's method to its end, and returns the job's next step.
     pub(super) async fn call_method(&self, action: &mut ActionJob) -> Next {
         let value = action.wanted().clone();
-        if let Some(user) = self.stop_requested_by() {
-            return action.handle_call_end(CallEnd::Stopped(user), clock::now());
-        }
         if let Some(blocked) = self.interlock_event(&value) {
             let now = self.now_for(action);
             return action.handle(blocked, now);

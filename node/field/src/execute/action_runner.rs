@@ -5,7 +5,7 @@
 //! The second wait is for planned handovers. A successor that finds an intent without an outcome
 //! cannot know whether the action was sent. That uncertainty should arise only after a fault.
 
-use super::runner::{Runner, sleep_unless_zero};
+use super::runner::{Attempt, Runner, sleep_unless_zero};
 use labkeeper_host::clock;
 use labkeeper_machine::state::TagCommand;
 use labkeeper_machine::{CommandReport, Machine};
@@ -44,6 +44,7 @@ impl Runner {
         let now = self.now_for(&mut action);
         let mut next = action.start(now);
         let mut may_be_sent = self.record.state() == CommandState::Dispatched;
+        let mut attempt = Attempt::First;
         let mut logged = None;
 
         loop {
@@ -95,24 +96,32 @@ impl Runner {
                         .await
                 }
                 Next::Verify(pause) => self.read_after(&mut action, readback.as_ref(), pause).await,
-                Next::Write(pause) if self.has_action_results() => {
-                    sleep_unless_zero(pause).await;
-                    self.call_method(&mut action).await
-                }
                 Next::Write(pause) => {
                     sleep_unless_zero(pause).await;
-                    // No frame has been sent in this phase, so a requested stop can still prevent
-                    // the action.
-                    if let Some(user) = self.stop_requested_by() {
-                        action.handle_call_end(CallEnd::Stopped(user), clock::now())
-                    } else {
-                        let written = self.write_once(action.wanted().clone()).await;
-                        let now = self.now_for(&mut action);
-                        action.handle(written, now)
-                    }
+                    let next = self.send_action(&mut action, attempt).await;
+                    attempt = Attempt::Retry;
+                    next
                 }
             };
         }
+    }
+
+    /// Sends an action, and returns the job's next step. No frame has been sent in this phase, so a
+    /// safe action or a requested stop can still prevent it.
+    async fn send_action(&self, action: &mut ActionJob, attempt: Attempt) -> Next {
+        if let Some(user) = self.stop_requested_by() {
+            return action.handle_call_end(CallEnd::Stopped(user), clock::now());
+        }
+        if let Some(reason) = self.reason_to_cancel(attempt) {
+            return action.handle(Event::Refused(ErrorCode::Cancelled, reason), clock::now());
+        }
+        if self.has_action_results() {
+            return self.call_method(action).await;
+        }
+
+        let written = self.write_once(action.wanted().clone()).await;
+        let now = self.now_for(action);
+        action.handle(written, now)
     }
 
     /// Ends an action without committing an intent, so that no owner can send it.

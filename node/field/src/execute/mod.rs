@@ -22,7 +22,7 @@ use labkeeper_model::site::{ActionSpec, DeviceSpec, TagSpec};
 use labkeeper_ownership::action::{ActionJob, ActionSettings};
 use labkeeper_ownership::output::{CommandStart, Demand};
 use restart_check::RestartCheck;
-use runner::{Runner, SUSPENSION_CHECK_INTERVAL};
+use runner::{Attempt, Runner, SUSPENSION_CHECK_INTERVAL};
 use std::sync::Arc;
 
 /// One command, with the state machine that executes it.
@@ -76,7 +76,7 @@ impl Execution {
                         tracing::debug!(tag = %runner.record.tag, reason, "an action waits");
                     }
 
-                    if let Some(reason) = runner.reason_to_cancel() {
+                    if let Some(reason) = runner.reason_to_cancel(Attempt::First) {
                         return runner.cancel_action(action_run.action, reason).await;
                     }
 

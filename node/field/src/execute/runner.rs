@@ -18,7 +18,9 @@ use labkeeper_machine::log_command::CommandReport;
 use labkeeper_machine::state::TagCommand;
 use labkeeper_model::command::LOG_TARGET;
 use labkeeper_model::{CommandState, ErrorCode, Name, Sample, Timestamp, Value};
-use labkeeper_ownership::assignment::{delayed_safe_command, safe_action_behind_waiting_work};
+use labkeeper_ownership::assignment::{
+    delayed_safe_command, safe_action_behind_unsent_command, safe_action_behind_waiting_work,
+};
 use labkeeper_ownership::job::{Event, Timed, current_value};
 use labkeeper_ownership::output::Suspension;
 use std::sync::Arc;
@@ -48,6 +50,14 @@ pub struct Runner {
     /// Whether the job was started only to end its command. It has skipped its turn, so it must not
     /// write even if the clock steps back.
     is_overdue: bool,
+}
+
+/// Whether the owner has already tried to send a command.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Attempt {
+    First,
+    /// The last attempt has sent nothing, or the device was busy.
+    Retry,
 }
 
 /// The reason why a command's write has no receipt.
@@ -217,9 +227,6 @@ impl Runner {
         if let Some(blocked) = self.interlock_event(self.target(&value)) {
             return Some(blocked);
         }
-        if let Some(reason) = self.reason_to_cancel() {
-            return Some(Event::Refused(ErrorCode::Cancelled, reason));
-        }
 
         let outcome = match link {
             // A stop skips the check for restarted devices, because nothing may delay it.
@@ -349,14 +356,10 @@ impl Runner {
         )
     }
 
-    /// Returns why a command that waits after an outage must end before its deadline.
-    pub(super) fn reason_to_cancel(&self) -> Option<String> {
+    /// See [`reason_to_cancel`].
+    pub(super) fn reason_to_cancel(&self, attempt: Attempt) -> Option<String> {
         let cluster = &self.segment.context.cluster;
-        let safe =
-            cluster.read(|machine| safe_action_behind_waiting_work(machine, &self.record))?;
-        Some(format!(
-            "it was waiting after an outage, and the safe action {safe} was waiting behind it"
-        ))
+        cluster.read(|machine| reason_to_cancel(machine, &self.record, attempt))
     }
 
     /// Returns whether the command has not started, and an interlock of its tag has no verdict yet.
@@ -455,6 +458,27 @@ pub(super) fn failure_event(error: WriteError) -> Event {
         WriteError::MayHaveReached(error) => Event::MayHaveReached(error.to_string()),
         error => Event::NotSent(error.to_string()),
     }
+}
+
+/// Returns why a command must end instead of being sent, so that it does not delay a safe action.
+pub(super) fn reason_to_cancel(
+    machine: &Machine,
+    record: &TagCommand,
+    attempt: Attempt,
+) -> Option<String> {
+    if let Some(safe) = safe_action_behind_waiting_work(machine, record) {
+        return Some(format!(
+            "it was waiting with its run or restore, and the safe action {safe} was waiting behind it"
+        ));
+    }
+    if attempt == Attempt::First {
+        return None;
+    }
+
+    let safe = safe_action_behind_unsent_command(machine, record)?;
+    Some(format!(
+        "it could not be sent, and the safe action {safe} was waiting behind it"
+    ))
 }
 
 fn is_suspended(segment: &Segment, record: &TagCommand) -> bool {

@@ -2,7 +2,7 @@
 //! state, and commits the controller's reports.
 
 use super::pending_reports::{PendingReports, may_delay};
-use super::runner::Runner;
+use super::runner::{Attempt, Runner, reason_to_cancel};
 use crate::output::{Link, Source, drive};
 use crate::start_clock::StartClock;
 use labkeeper_host::clock;
@@ -12,6 +12,7 @@ use labkeeper_machine::{
     FeatureLevel, LogCommand, Machine, OperateCommand, RampProgress, RampState,
 };
 use labkeeper_model::{CommandState, Timestamp, Value, WaitLevel};
+use labkeeper_ownership::assignment::delayed_safe_command;
 use labkeeper_ownership::job::Event;
 use labkeeper_ownership::output::{Facts, Operation, Report, Response, Suspension};
 use labkeeper_ownership::ramp::RampControl;
@@ -32,6 +33,7 @@ struct Command<'a> {
     delays_reports: bool,
     is_dispatched: bool,
     has_written: bool,
+    attempt: Attempt,
 }
 
 /// Executes a command until it ends, or until this node may not execute it any more.
@@ -43,6 +45,7 @@ pub(super) async fn run(runner: &Runner, link: Link) {
         delays_reports: false,
         is_dispatched: runner.record.state() != CommandState::Committed,
         has_written: false,
+        attempt: Attempt::First,
     };
     drive(&mut command).await;
 
@@ -80,6 +83,12 @@ impl Source for Command<'_> {
             if let Some(record) = machine.command(&self.runner.record.id) {
                 facts.deadline = Some(record.deadline);
                 facts.deadline_extension = machine.deadline_extension(record, facts.time);
+                facts.cancellation = reason_to_cancel(machine, record, self.attempt);
+                // A setpoint stays in this state only if its write is unconfirmed.
+                if record.state() == CommandState::Dispatched && !self.runner.is_stop {
+                    facts.delayed_safe_action = delayed_safe_command(machine, record);
+                }
+
                 if self.link.is_ramp() {
                     add_ramp_state(machine, record, &mut facts);
                 } else if let Some(start_clock) = start_clock {
@@ -104,7 +113,7 @@ impl Source for Command<'_> {
     async fn perform(&mut self, operation: Operation) -> Response {
         self.delays_reports = false;
 
-        match operation {
+        let response = match operation {
             Operation::Write(step) if self.link.is_ramp() => self.write_step(step).await,
             Operation::Write(value) => self.write(value).await,
             Operation::Pause(problem) => self.pause(problem),
@@ -112,7 +121,14 @@ impl Source for Command<'_> {
                 let read = pin!(self.link.perform(operation, || Ok(())));
                 self.pending.delay_during(read).await
             }
+        };
+
+        match &response {
+            Response::Write(Event::NotSent(_) | Event::Busy(_)) => self.attempt = Attempt::Retry,
+            Response::Write(_) | Response::Forwarded => self.attempt = Attempt::First,
+            _ => {}
         }
+        response
     }
 }
 

@@ -7,7 +7,7 @@ use crate::job::Event;
 use crate::ramp::RampControl;
 use crate::ramp_job::RampReport;
 use crate::safe_write::OutputState;
-use labkeeper_model::{Sample, Timestamp, Value};
+use labkeeper_model::{Sample, TagPath, Timestamp, Value};
 use std::time::Duration;
 
 /// The next I/O for a demand.
@@ -153,6 +153,10 @@ pub struct Facts {
     pub resumes_unattended: bool,
     /// Why a tripped interlock blocks the target.
     pub blocked: Option<String>,
+    /// Why the command must end instead of being sent.
+    pub cancellation: Option<String>,
+    /// A safe action that waits until this command is confirmed or has ended.
+    pub delayed_safe_action: Option<TagPath>,
 
     // For a long setter:
     /// Whether a run or a restore relies on the command, and can be paused for it.

@@ -268,6 +268,9 @@ impl Requested {
                 .job
                 .handle(Event::Refused(code, reason.to_owned()), facts.time);
         }
+        if let (Next::Read(_), Some(action)) = (&next, &facts.delayed_safe_action) {
+            next = self.job.end_for(action, facts.time).unwrap_or(next);
+        }
 
         let states = self.job.take_reports().into_iter().map(RampReport::Command);
         reports.extend(states.map(Report::Progress));
@@ -367,11 +370,15 @@ fn ramp(approach: &mut Approach, response: Response, facts: &Facts, turn: &Turn)
 }
 
 fn refusal<'a>(facts: &'a Facts, turn: &'a Turn) -> Option<(ErrorCode, &'a str)> {
-    match (&facts.blocked, turn) {
-        (Some(reason), _) => Some((ErrorCode::InterlockTripped, reason)),
-        (None, Turn::Refused(code, reason)) => Some((*code, reason)),
-        (None, _) => None,
+    if let Some(reason) = &facts.blocked {
+        return Some((ErrorCode::InterlockTripped, reason));
     }
+    if let Turn::Refused(code, reason) = turn {
+        return Some((*code, reason));
+    }
+
+    let reason = facts.cancellation.as_deref()?;
+    Some((ErrorCode::Cancelled, reason))
 }
 
 fn fail(approach: &mut Approach, code: ErrorCode, reason: &str, facts: &Facts) -> Progress {
