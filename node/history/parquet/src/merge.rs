@@ -145,7 +145,7 @@ impl MergedFile {
         Ok(Self {
             writer: new_writer(layout)?,
             rollups: (!is_hourly)
-                .then(|| new_writer(Layout::Rollups))
+                .then(|| new_writer(Layout::FineRollups))
                 .transpose()?,
             has_rollups: false,
             origins: has_origins

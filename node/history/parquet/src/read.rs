@@ -27,7 +27,7 @@ const READ_BYTES: usize = 1024 * 1024;
 const COLUMNS: usize = 5;
 /// The index of the column `last` in a file of rollups. The other [`ResolvedColumns`] follow it.
 const LAST_COLUMN: usize = 8;
-/// Number of columns in a file of rollups since version 0.6.
+/// Number of columns in a file of hourly rollups since version 0.6.
 const RESOLVED_COLUMNS: usize = 12;
 
 /// An open history file.
@@ -243,15 +243,19 @@ struct RowGroup {
     value: ColumnCursor<DoubleType>,
     /// `None` if the group has no text values.
     text: Option<ColumnCursor<ByteArrayType>>,
-    quality: ColumnCursor<ByteArrayType>,
-    /// The quality code of all rows, if they have the same one.
-    uniform_quality: Option<u8>,
+    quality: QualityColumn,
     /// The `min`, `max` and `held_ms` columns. Only rollup files have them.
     rollups: Option<[ColumnCursor<DoubleType>; 3]>,
-    /// The files of versions before 0.6 lack these columns.
+    /// Only hourly rollups have these columns, and only since version 0.6.
     resolved: Option<ResolvedColumns>,
     /// Length of the interval that a rollup covers.
     interval_ms: i64,
+}
+
+enum QualityColumn {
+    /// All rows have this code.
+    Uniform(u8),
+    Mixed(Box<ColumnCursor<ByteArrayType>>),
 }
 
 impl<'r> Cursor<'r> {
@@ -335,8 +339,6 @@ impl RowGroup {
         let rows = from..from + usize::try_from(group.metadata().num_rows()).unwrap_or(0);
         let time = ColumnCursor::open(group, 1, from)?;
         let value = ColumnCursor::open(group, 2, from)?;
-        let text = ColumnCursor::open(group, 3, from)?;
-        let quality = ColumnCursor::open(group, 4, from)?;
 
         let rollup_column = |column| ColumnCursor::open(group, column, from);
         let rollups = if group.num_columns() > COLUMNS {
@@ -349,20 +351,23 @@ impl RowGroup {
             .transpose()?;
 
         // Most samples are good numbers. Skipping the text and quality columns cuts the time to
-        // read a day to a fifth.
+        // read a day to a fifth. They are not even opened, because that sets up a decompressor.
         let statistics = |column: usize| group.metadata().column(column).statistics();
         let has_text = statistics(3)
             .and_then(Statistics::null_count_opt)
             .is_none_or(|nulls| nulls < rows.len() as u64);
-        let text = has_text.then_some(text);
+        let text = has_text
+            .then(|| ColumnCursor::open(group, 3, from))
+            .transpose()?;
 
         let bounds = statistics(4)
             .filter(|statistics| statistics.min_is_exact() && statistics.max_is_exact());
         let bounds = bounds
             .and_then(|statistics| statistics.min_bytes_opt().zip(statistics.max_bytes_opt()));
-        let uniform_quality = bounds
-            .filter(|(min, max)| min == max)
-            .map(|(keyword, _)| quality_code(keyword));
+        let quality = match bounds {
+            Some((min, max)) if min == max => QualityColumn::Uniform(quality_code(min)),
+            _ => QualityColumn::Mixed(Box::new(ColumnCursor::open(group, 4, from)?)),
+        };
 
         Ok(Self {
             rows,
@@ -370,7 +375,6 @@ impl RowGroup {
             value,
             text,
             quality,
-            uniform_quality,
             rollups,
             resolved,
             interval_ms,
@@ -401,9 +405,9 @@ impl RowGroup {
             .as_mut()
             .map(|text| text.read(wanted.clone()))
             .transpose()?;
-        let qualities = match self.uniform_quality {
-            Some(code) => vec![code; wanted.len()],
-            None => quality_codes(&self.quality.read(wanted.clone())?.values),
+        let qualities = match &mut self.quality {
+            QualityColumn::Uniform(code) => vec![*code; wanted.len()],
+            QualityColumn::Mixed(column) => quality_codes(&column.read(wanted.clone())?.values),
         };
 
         let rollups = match &mut self.rollups {

@@ -31,7 +31,7 @@ const ROLLUP_COLUMNS: &str = "
     optional double min;
     optional double max;
     optional double held_ms;";
-/// The last columns of a node's own rollups. Most rows have nulls in them.
+/// The last columns of a node's own hourly rollups. Most rows have nulls in them.
 const RESOLVED_COLUMNS: &str = "
     optional double last;
     optional binary last_quality (STRING);
@@ -72,6 +72,8 @@ pub fn write_chunk(segment: &str, chunk: &Chunk) -> io::Result<Vec<u8>> {
 pub(crate) enum Layout {
     Samples,
     Rollups,
+    /// The rollups that a file of samples embeds. A sample follows them, so they need no last value.
+    FineRollups,
     Export,
 }
 
@@ -121,6 +123,7 @@ impl FileWriter {
         let columns = match layout {
             Layout::Samples => COLUMNS.to_owned(),
             Layout::Rollups => [COLUMNS, ROLLUP_COLUMNS, RESOLVED_COLUMNS].concat(),
+            Layout::FineRollups => [COLUMNS, ROLLUP_COLUMNS].concat(),
             Layout::Export => [COLUMNS, ROLLUP_COLUMNS, UNIT_COLUMN].concat(),
         };
         let schema = format!("message samples {{ {columns} }}");
