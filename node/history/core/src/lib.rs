@@ -39,6 +39,7 @@ mod imported_time;
 pub mod inventory;
 pub mod lag;
 pub mod origins;
+mod outdated_hours;
 mod overlay;
 mod packed_rows;
 pub mod placement;

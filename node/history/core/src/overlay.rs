@@ -12,13 +12,13 @@ use crate::gap_set::GapSet;
 use crate::held_hours::held_since_ms;
 use crate::hourly::BEFORE_MIDNIGHT_MS_MAX;
 use crate::imported_time::ImportedTime;
+use crate::outdated_hours::outdated_hours;
 use crate::query::{ChunkInfo, QueryResult, SampleRun, TagPart, TagPiece, needed_since_ms};
-use crate::removal::corrected_hours;
 use crate::rollup_overlay::{Extent, RollupOverlay, hours_outside_gaps};
 use crate::rows::Rows;
 use crate::stored_value::StoredValue;
 use crate::trend::HOUR_MS;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// Overlays imported parts, given in import order, on the runs and gaps of `from <= time < to`.
@@ -149,52 +149,8 @@ fn repeat_held_value(imported: &[TagPart<'_>], time_ms: i64, runs: &mut Vec<Samp
     }
 }
 
-/// Returns the hours whose recorded rollups were built without a later correction or removal. That
-/// happens if their samples had expired at this node. `gaps` has no imports.
-fn outdated_hours(
-    recorded: &[TagPart<'_>],
-    imported: &[TagPart<'_>],
-    gaps: &GapSet,
-) -> BTreeSet<i64> {
-    if !recorded.iter().any(|part| part.is_hourly) {
-        return BTreeSet::new();
-    }
-
-    let mut expected = vec![];
-    for part in imported {
-        for chunk in chunks_with_tag(part).filter(|chunk| chunk.span.inputs.is_some()) {
-            let hours = overlapping_hours(&chunk, gaps).into_iter();
-            let hours = hours.chain(hours_of_instants(&chunk, gaps));
-            expected.extend(hours.map(|hour| (hour, chunk.span.inputs)));
-        }
-
-        for (period, inputs) in &part.removed {
-            let pieces = recorded.iter().flat_map(|part| &part.pieces);
-            let hours = pieces.flat_map(|piece| corrected_hours(&piece.rows, gaps, period));
-            expected.extend(hours.map(|hour| (hour, *inputs)));
-        }
-    }
-    if expected.is_empty() {
-        return BTreeSet::new();
-    }
-
-    let hourly = recorded
-        .iter()
-        .filter(|part| part.is_hourly)
-        .flat_map(chunks_with_tag);
-    let built_from: BTreeMap<i64, Option<u32>> = hourly
-        .map(|chunk| (day_of(chunk.span.to_ms), chunk.span.inputs))
-        .collect();
-    let is_outdated = |(hour, inputs): &(i64, Option<u32>)| {
-        let actual = built_from.get(&day_of(hour * HOUR_MS));
-        actual.is_some_and(|actual| actual != inputs)
-    };
-    let outdated = expected.into_iter().filter(is_outdated);
-    outdated.map(|(hour, _)| hour).collect()
-}
-
 /// Returns the hours in which a chunk covers a time that lies in none of the gaps.
-fn overlapping_hours(chunk: &ChunkInfo<'_>, gaps: &GapSet) -> Vec<i64> {
+pub(crate) fn overlapping_hours(chunk: &ChunkInfo<'_>, gaps: &GapSet) -> Vec<i64> {
     // A chunk includes its last millisecond, so a gap starts after it. Its start can be the end of
     // the previous chunk, unless it has only that one sample.
     let from_ms = (chunk.from_ms + 1).min(chunk.to_ms);
@@ -205,22 +161,6 @@ fn overlapping_hours(chunk: &ChunkInfo<'_>, gaps: &GapSet) -> Vec<i64> {
     let without_data = gaps.periods_within(period.clone());
     let without_data = without_data.iter().map(|gap| gap.start + 1..gap.end);
     hours_outside_gaps(period, without_data.chain(chunk.pauses()))
-}
-
-/// Returns the hours in which a chunk has a sample within its own pauses, but in none of the gaps.
-/// The chunk's rollups lack such a sample, because it belongs to those of the recording.
-fn hours_of_instants(chunk: &ChunkInfo<'_>, gaps: &GapSet) -> Vec<i64> {
-    let is_in_gap = |time_ms: i64| {
-        let periods = gaps.periods_within(time_ms..time_ms + 1);
-        periods
-            .iter()
-            .any(|gap| gap.start < time_ms && time_ms < gap.end)
-    };
-
-    let corrected_ms = chunk.instants_ms().filter(|time_ms| !is_in_gap(*time_ms));
-    corrected_ms
-        .map(|time_ms| time_ms.div_euclid(HOUR_MS))
-        .collect()
 }
 
 /// Splits runs that are interleaved, so that each ends before the next one begins. Of two samples

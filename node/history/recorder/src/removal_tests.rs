@@ -190,18 +190,31 @@ fn removal_finds_a_single_correction_among_the_samples_of_another_tag() {
 /// Returns the quality of a recording that begins at `start`, at a node that has only its rollup.
 /// Another node still had the samples, and has built the import into its own rollups.
 fn quality_with_shorter_keep(start: u64, batch: ImportBatch) -> &'static str {
+    let recorded = |disks: &Disks| recorded_from(disks, start);
+    quality_after_remote_import([&recorded, &recorded], start, batch)
+}
+
+/// Like [`quality_with_shorter_keep`], with a function for each node that stores its history.
+fn quality_after_remote_import(
+    [start_short, start_long]: [&dyn Fn(&Disks) -> TestNode; 2],
+    start: u64,
+    batch: ImportBatch,
+) -> &'static str {
     let short = Disks::default();
-    short.compact(&recorded_from(&short, start), 2 * DAY + 4_000, 400);
+    short.compact(&start_short(&short), 2 * DAY + 4_000, 400);
     let short = short.without_samples(40 * DAY);
     assert_eq!(first_quality(&short), "good");
 
     let long = Disks::default();
-    let mut node = recorded_from(&long, start);
+    let mut node = start_long(&long);
     import(&mut node, 3 * DAY, batch);
     long.compact(&node, 4 * DAY, 400);
 
     let names = long.hours.names().expect("a list");
-    let name = names.iter().find(|name| name.starts_with("cryo+imported"));
+    let imports = names
+        .iter()
+        .filter(|name| name.starts_with("cryo+imported"));
+    let name = imports.max();
     let file = long.hours.open(name.expect("rollups")).expect("a file");
     let mut bytes = vec![0; usize::try_from(file.size().expect("a size")).expect("small")];
     file.read(&mut bytes, 0).expect("readable");
@@ -220,6 +233,31 @@ fn quality_with_shorter_keep(start: u64, batch: ImportBatch) -> &'static str {
 fn rollup_is_uncertain_if_only_another_node_could_build_the_correction_into_it() {
     let batch = import_batch([(DAY + 5, 600.0)].into_iter());
     assert_eq!(quality_with_shorter_keep(DAY, batch), "uncertain:source");
+}
+
+#[test]
+fn node_with_a_shorter_keep_finds_the_correction_of_an_import() {
+    let imported = |disks: &Disks| {
+        let mut node = TestNode::start(&disks.samples, 2 * DAY).expect("disk space");
+        let samples = (DAY..DAY + 20).map(|second| (second, 1.0));
+        import(&mut node, 2 * DAY, import_batch(samples));
+        node
+    };
+
+    // A query prefers the file with the most chunks, and so this node's outdated rollup.
+    let with_later_days = |disks: &Disks| {
+        let mut node = imported(disks);
+        for day in 3..6 {
+            let samples = [(day * DAY, 1.0)].into_iter();
+            import(&mut node, 6 * DAY, import_batch(samples));
+        }
+        disks.compact(&node, 7 * DAY, 400);
+        node
+    };
+
+    let batch = import_batch([(DAY + 5, 600.0), (DAY + 9, 600.0)].into_iter());
+    let quality = quality_after_remote_import([&with_later_days, &imported], DAY, batch);
+    assert_eq!(quality, "uncertain:source");
 }
 
 #[test]
