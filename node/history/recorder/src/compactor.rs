@@ -107,11 +107,29 @@ impl Compactor {
         retention: Retention,
         has_space: bool,
     ) -> io::Result<()> {
-        self.requeue_lost_chunks()?;
-        if has_space {
-            self.flush_and_compact(now_ms, oldest_retained_day(now_ms, retention.period))?;
+        let mut compacted = self.requeue_lost_chunks();
+        if compacted.is_ok() && has_space {
+            let oldest_day = oldest_retained_day(now_ms, retention.period);
+            compacted = self.flush_and_compact(now_ms, oldest_day);
         }
 
+        // After an error, some samples may lack their rollups. Only the disk limit deletes them.
+        let period = if compacted.is_ok() {
+            retention.period
+        } else {
+            Duration::MAX
+        };
+        let deleted = self.delete_expired(
+            now_ms,
+            Retention {
+                period,
+                ..retention
+            },
+        );
+        compacted.and(deleted)
+    }
+
+    fn delete_expired(&self, now_ms: i64, retention: Retention) -> io::Result<()> {
         // Hourly rollups are small and are never deleted.
         self.recorder
             .bytes_max

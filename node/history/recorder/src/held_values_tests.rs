@@ -1,11 +1,12 @@
 //! Trends across midnight, where a value holds from one file into the next.
 
+use crate::compactor::{Compactor, Retention};
 use crate::file_store::FileStore;
 use crate::fixture::{ALL, TestNode, at, import, import_batch, level, offer, site, stream};
 use crate::former_names::QueriedTag;
 use crate::import_overlap::{CompareError, ImportComparison, Keep, Overlap};
 use crate::query::QueryOptions;
-use labkeeper_disk::simulated::SimulatedDisk;
+use labkeeper_disk::simulated::{CrashMode, SimulatedDisk};
 use labkeeper_history::files::{DAY_MS, FileName, Tier};
 use labkeeper_history::import::ImportBatch;
 use labkeeper_history::query::QueryContext;
@@ -393,6 +394,68 @@ fn value_does_not_hold_from_rollups_through_a_gap() {
 
     disks.compact(&node, now + 700, 400);
     assert_eq!(hourly_means(&node), in_memory);
+}
+
+#[test]
+fn correction_reaches_the_rollups_after_a_power_cut_at_any_step() {
+    let run = |disks: &Disks| {
+        let mut node = TestNode::start(&disks.samples, 5 * DAY).expect("disk space");
+        import(&mut node, 5 * DAY, quarters(450, 100.0));
+        disks.compact(&node, 5 * DAY + 700, 400);
+        let steps_before = disks.hours.steps();
+
+        import(&mut node, 6 * DAY, correction());
+        let result = node.compact_with_retention(&disks.samples, &disks.hours, 6 * DAY + 700, 400);
+        (steps_before, result)
+    };
+    let uninterrupted = Disks::default();
+    let (steps_before, result) = run(&uninterrupted);
+    result.expect("no power cut");
+    assert!(steps_before < uninterrupted.hours.steps());
+
+    for step in steps_before + 1..=uninterrupted.hours.steps() {
+        let disks = Disks {
+            hours: SimulatedDisk::cut_at(step),
+            ..Disks::default()
+        };
+        let _ = run(&disks);
+
+        let disks = Disks {
+            samples: disks.samples.after_crash(CrashMode::Lost),
+            hours: disks.hours.after_crash(CrashMode::Lost),
+        };
+        let node = TestNode::start(&disks.samples, 7 * DAY).expect("disk space");
+        disks.compact(&node, 7 * DAY, 400);
+
+        let hours = around_midnight(&disks.without_samples(40 * DAY), HOUR_MS);
+        assert_eq!(hours, ["25.0 up to 60 good"; 2], "at step {step}");
+    }
+}
+
+#[test]
+fn only_the_disk_limit_deletes_samples_while_the_compaction_fails() {
+    let disks = Disks::default();
+    let mut node = TestNode::start(&disks.samples, 5 * DAY).expect("disk space");
+    import(&mut node, 5 * DAY, quarters(450, 100.0));
+
+    // No rollup can be written.
+    let folders = [disks.samples.clone(), SimulatedDisk::cut_at(1)];
+    let compactor = Compactor::open(
+        node.recorder.clone(),
+        folders.map(|disk| Box::new(disk) as _),
+    );
+    let compactor = compactor.expect("readable");
+    let samples = node.recorder.store(Tier::Samples).expect("a store");
+
+    for (bytes_max, files_left) in [(u64::MAX, 2), (0, 0)] {
+        let retention = Retention {
+            period: Duration::from_secs(DAY),
+            bytes_max,
+        };
+        let result = compactor.round(6 * DAY_MS, retention, true);
+        assert!(result.is_err());
+        assert_eq!(samples.files().len(), files_left);
+    }
 }
 
 /// Starts a node with the sample files of two days, of which it cannot open the first. Returns the
