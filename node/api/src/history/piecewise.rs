@@ -15,7 +15,6 @@ use labkeeper_history::files::DAY_MS;
 use labkeeper_history::gap::normalize_gaps;
 use labkeeper_history::query::{QueryContext, QueryResult};
 use labkeeper_history::statistics::Statistics;
-use labkeeper_history::trend;
 use labkeeper_recorder::{QueriedTag, QueryOptions, Recorder, TooManyRows};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
@@ -42,7 +41,9 @@ impl PiecewiseReader {
         options: QueryOptions,
     ) -> Result<QueryResult, ApiError> {
         let mut total = QueryResult::default();
-        let reduce = move |result, span| aggregate(result, span, options.interval_ms);
+        let reduce = move |result: QueryResult, (start_ms, end_ms): (i64, i64)| {
+            result.rolled_up(start_ms..end_ms, options.interval_ms)
+        };
         let append = |piece, until_ms| append_piece(&mut total, piece, (from_ms, until_ms));
         self.read(query, (from_ms, to_ms), context, options, reduce, append)
             .await?;
@@ -141,20 +142,6 @@ impl PiecewiseReader {
     }
 }
 
-fn aggregate(
-    mut result: QueryResult,
-    (from_ms, to_ms): (i64, i64),
-    interval_ms: i64,
-) -> QueryResult {
-    let end_of = |run| result.end_of_run(run, to_ms);
-    let ends_ms: Vec<i64> = result.runs.iter().map(end_of).collect();
-
-    for (run, end_ms) in result.runs.iter_mut().zip(ends_ms) {
-        run.rows = trend::roll_up(&run.rows, &result.gaps, from_ms, end_ms, interval_ms);
-    }
-    result
-}
-
 /// Appends a piece to the result so far. An aggregation interval may span the boundary between
 /// them.
 fn append_piece(total: &mut QueryResult, piece: QueryResult, (from_ms, until_ms): (i64, i64)) {
@@ -186,6 +173,7 @@ mod tests {
     use labkeeper_history::rows::Rows;
     use labkeeper_history::series::Series;
     use labkeeper_history::stored_value::StoredValue;
+    use labkeeper_history::trend;
     use labkeeper_history::wire;
     use labkeeper_model::NodeId;
     use labkeeper_model::{Quality, TagPath, Value};
@@ -239,7 +227,7 @@ mod tests {
             let piece = minute_samples(from..until.min(900), until_ms);
             append_piece(
                 &mut joined,
-                aggregate(piece, (from_ms, until_ms), interval_ms),
+                piece.rolled_up(from_ms..until_ms, interval_ms),
                 (0, until_ms),
             );
         }

@@ -11,6 +11,7 @@ use crate::history::History;
 use crate::services::Services;
 use crate::tags::selectors;
 use labkeeper_config::{PRESET_ROWS_MAX, Preset, PresetRow};
+use labkeeper_history::readings;
 use labkeeper_history::series::Series;
 use labkeeper_host::clock;
 use labkeeper_model::site::{DeviceSpec, SiteSpec, TagSpec, ValueType};
@@ -339,27 +340,15 @@ async fn past_values(
 /// Returns the good value of a series at a time. An hourly rollup counts only if the value was
 /// constant.
 fn recorded_value(messages: &[v1::TagHistory], spec: &TagSpec, at_ms: i64) -> Option<Value> {
-    if messages
-        .iter()
-        .flat_map(|message| &message.gaps)
-        .any(|gap| (gap.from_unix_ms..gap.to_unix_ms).contains(&at_ms))
-    {
+    let history = readings::decode(messages)?;
+    let mut steps = history.steps(at_ms..at_ms + 1);
+    let step = steps.find(|step| step.from_ms == at_ms)?;
+    if step.unit != spec.unit || step.quality_byte.quality() != Quality::Good {
         return None;
     }
 
-    let message = messages
-        .iter()
-        .rfind(|message| !message.quality.is_empty())
-        .filter(|message| message.unit == spec.unit)?;
-    let row = labkeeper_history::wire::rows(message)?
-        .pop()
-        .filter(|row| row.quality == Quality::Good)?;
-    let number = row
-        .min_max
-        .map_or(Some(row.value), |(min, max)| (min >= max).then_some(min))
-        .filter(|number| number.is_finite());
-
-    match (spec.value_type, row.text) {
+    let number = Some(step.value).filter(|number| number.is_finite());
+    match (spec.value_type, step.text()) {
         (ValueType::Text(_), text) => text.map(|text| Value::Text(text.to_owned())),
         (ValueType::Bool, _) => number.map(|number| Value::Bool(number > 0.5)),
         (_, Some(digits)) => digits

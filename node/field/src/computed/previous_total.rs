@@ -9,6 +9,7 @@ use crate::telemetry::latest::LatestSamples;
 use labkeeper_expression::Unit;
 use labkeeper_history::query::{QueryContext, QueryResult};
 use labkeeper_history::series::Series;
+use labkeeper_history::steps::Step;
 use labkeeper_host::clock;
 use labkeeper_host::task::spawn_blocking;
 use labkeeper_model::{NodeId, Quality, TagPath, Timestamp, UncertainReason};
@@ -154,7 +155,7 @@ impl PreviousTotals {
             let history = self
                 .recorder
                 .query(&series, from_ms, to_ms, &context, options);
-            match history.map(|history| last_value(&history)) {
+            match history.map(|history| last_value(&history, to_ms)) {
                 Ok(Some(found)) => return Some(found),
                 // The next period ends where this one begins, and reaches about twice as far back.
                 Ok(None) => {
@@ -169,40 +170,35 @@ impl PreviousTotals {
     }
 }
 
-fn last_value(history: &QueryResult) -> Option<Recorded> {
-    history.runs.iter().rev().find_map(|run| {
-        let rows = &run.rows;
-        let is_uncertain = |row: usize| {
-            rows.quality_byte[row].quality() == Quality::Uncertain(UncertainReason::Source)
-        };
-        let is_usable = |row: usize| {
-            matches!(
-                rows.quality_byte[row].quality(),
-                Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange)
-            )
-        };
+/// Returns the last total of a history that ends at `to_ms`.
+fn last_value(history: &QueryResult, to_ms: i64) -> Option<Recorded> {
+    let steps = history.steps(i64::MIN..to_ms);
+    let (total, unit) = steps
+        .filter_map(|step| Some((total_after(&step)?, step.unit)))
+        .last()?;
+    Some((total, Unit::new(unit)))
+}
 
-        let row = (0..rows.len())
-            .rfind(|row| rows.value[*row].is_finite() && (is_usable(*row) || is_uncertain(*row)))?;
+/// Returns the total at the end of a step, unless it is bad or stale.
+fn total_after(step: &Step<'_>) -> Option<PreviousTotal> {
+    let last = step.last_value();
+    let last = last.and_then(|last| Some((last.as_number()?, last.quality_byte.quality())));
 
-        let time_ms = rows.time_ms[row];
-        let gaps = history
-            .gaps
-            .iter()
-            .filter(|gap| gap.to_ms > time_ms)
-            .map(|gap| gap.from_ms.max(time_ms));
-        let until_ms = gaps
-            .chain(rows.time_ms.get(row + 1).copied())
-            .min()
-            .unwrap_or(time_ms);
+    let (value, is_uncertain) = match last {
+        Some((value, Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange))) => {
+            (value, false)
+        }
+        Some((value, Quality::Uncertain(UncertainReason::Source))) => (value, true),
+        _ if step.is_sample() => return None,
+        // Only the mean of the total's last hour remains.
+        _ => (step.value, true),
+    };
 
-        let total = PreviousTotal {
-            date: Timestamp::from_millis(time_ms),
-            value: rows.value[row],
-            held_until: Timestamp::from_millis(until_ms),
-            is_uncertain: is_uncertain(row),
-        };
-        Some((total, Unit::new(&run.unit)))
+    value.is_finite().then(|| PreviousTotal {
+        date: Timestamp::from_millis(step.from_ms),
+        value,
+        held_until: Timestamp::from_millis(step.to_ms),
+        is_uncertain,
     })
 }
 
@@ -237,6 +233,36 @@ fn newest(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use labkeeper_history::query::SampleRun;
+    use labkeeper_history::stored_value::StoredValue;
+    use labkeeper_history::trend::HOUR_MS;
+    use labkeeper_model::Value;
+
+    #[test]
+    fn total_does_not_continue_from_the_mean_of_an_expired_hour() {
+        let mut run = SampleRun::default();
+        for (time_ms, value) in [(0, 10.0), (HOUR_MS / 2, 30.0)] {
+            let value = StoredValue::new(Some(&Value::F64(value)), Quality::Good);
+            run.rows.push(time_ms, value);
+        }
+        let samples = QueryResult {
+            runs: vec![run],
+            gaps: vec![],
+        };
+        let total = |history: &QueryResult| {
+            let (total, _) = last_value(history, HOUR_MS).expect("a total");
+            (total.value.round(), total.is_uncertain)
+        };
+
+        let mut expired = samples.rolled_up(0..HOUR_MS, HOUR_MS);
+        assert_eq!(total(&expired), (30.0, false));
+
+        // The rollups of version 0.5 lack their last value.
+        for rollup in expired.runs[0].rows.rollups.values_mut() {
+            rollup.last = None;
+        }
+        assert_eq!(total(&expired), (20.0, true));
+    }
 
     #[test]
     fn total_continues_from_the_newest_value_in_the_current_unit() {

@@ -3,6 +3,7 @@
 
 use super::window::{Point, SlidingWindow};
 use labkeeper_history::query::QueryResult;
+use labkeeper_history::steps::ALL_TIME;
 use labkeeper_model::Quality;
 
 /// How long a recorded value counts as unchanged at most, in seconds. It is twice the longest
@@ -16,47 +17,28 @@ fn seconds(time_ms: i64) -> f64 {
 
 /// Fills an empty window with the good samples in `unit`, followed by the current reading.
 pub(super) fn fill(window: &mut SlidingWindow, history: &QueryResult, unit: &str, current: Point) {
-    let rows = history.runs.iter().flat_map(|run| {
-        let columns = run
-            .rows
-            .time_ms
-            .iter()
-            .zip(&run.rows.value)
-            .zip(&run.rows.quality_byte);
-        columns.map(move |((time_ms, value), quality)| {
-            let is_good =
-                run.unit == unit && quality.quality() == Quality::Good && value.is_finite();
-            (
-                Point {
-                    time: seconds(*time_ms),
-                    value: *value,
-                },
-                is_good,
-            )
-        })
-    });
-
-    // An unchanged value is recorded rarely. It is known to hold until the next gap, unless a
-    // sample that is not good comes first.
+    // An unchanged value is recorded rarely. It is known to hold until its step ends.
     let mut held_until = 0.0;
-    for (point, is_good) in rows
-        .take_while(|(point, _)| point.time < current.time)
-        .chain([(current, true)])
-    {
-        if is_good {
+
+    for step in history.steps(ALL_TIME) {
+        let point = Point {
+            time: seconds(step.from_ms),
+            value: step.value,
+        };
+        if point.time >= current.time {
+            break;
+        }
+
+        let is_good = step.quality_byte.quality() == Quality::Good && step.value.is_finite();
+        if is_good && step.is_sample() && step.unit == unit {
             window.push_held(point, held_until);
-            let next_gap = history.gaps.get(
-                history
-                    .gaps
-                    .partition_point(|gap| seconds(gap.to_ms) <= point.time),
-            );
-            held_until = next_gap
-                .map_or(f64::INFINITY, |gap| seconds(gap.from_ms))
-                .min(point.time + HELD_S_MAX);
+            held_until = seconds(step.to_ms).min(point.time + HELD_S_MAX);
         } else {
             held_until = 0.0;
         }
     }
+
+    window.push_held(current, held_until);
 }
 
 #[cfg(test)]

@@ -10,7 +10,6 @@
 use crate::gap::normalize_gaps;
 use crate::query::{QueryResult, SampleRun, trim_runs};
 use crate::rows::Rows;
-use crate::trend::roll_up;
 use std::ops::Range;
 
 impl QueryResult {
@@ -69,19 +68,7 @@ impl QueryResult {
         }
 
         let interval_ms = interval.end - interval.start;
-        for run in &samples.runs {
-            let end_ms = samples.end_of_run(run, to_ms);
-            let rollups = SampleRun {
-                unit: run.unit.clone(),
-                kind: run.kind.clone(),
-                rows: roll_up(
-                    &run.rows,
-                    &samples.gaps,
-                    interval.start,
-                    end_ms,
-                    interval_ms,
-                ),
-            };
+        for rollups in samples.rolled_up(interval.start..to_ms, interval_ms).runs {
             self.append_rows(rollups, interval.start..i64::MAX);
         }
     }

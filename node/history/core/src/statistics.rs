@@ -1,7 +1,6 @@
 //! The time-weighted mean and standard deviation of a tag. A long period is added in pieces.
 
 use crate::query::QueryResult;
-use crate::steps::steps;
 use crate::summary::Summary;
 use labkeeper_proto::v1;
 use std::ops::Range;
@@ -14,12 +13,10 @@ impl Statistics {
     /// Summarizes a period. A run without a usable number is left out.
     pub fn of(result: &QueryResult, period: Range<i64>) -> Self {
         let mut statistics = Self::default();
-        for run in &result.runs {
-            let own_period = period.start..result.end_of_run(run, period.end);
-            let summaries =
-                steps(&run.rows, &result.gaps, own_period).map(|step| Summary::of(&step));
-            for summary in summaries.filter(Summary::has_number) {
-                statistics.add(&run.unit, &summary);
+        for step in result.steps(period) {
+            let summary = Summary::of(&step);
+            if summary.has_number() {
+                statistics.add(step.unit, &summary);
             }
         }
         statistics

@@ -6,10 +6,12 @@
 
 use crate::files::DAY_MS;
 use crate::gap::Gap;
+use crate::query::{QueryResult, SampleRun};
 use crate::rows::{Rollup, Rows};
 use crate::steps::steps;
 use crate::stored_value::{QualityByte, StoredValue};
 use crate::summary::summarize_intervals;
+use std::ops::Range;
 
 /// Interval lengths that are easy to read on an axis, in milliseconds. Longer intervals are whole
 /// days.
@@ -68,6 +70,26 @@ pub fn trend(rows: &Rows, gaps: &[Gap], from_ms: i64, to_ms: i64, interval_ms: i
         trend.held_ms.push(summary.held_ms);
     }
     trend
+}
+
+impl QueryResult {
+    /// Returns a period of this result as rollups.
+    #[must_use]
+    pub fn rolled_up(&self, period: Range<i64>, interval_ms: i64) -> Self {
+        let roll_up_run = |run: &SampleRun| {
+            let end_ms = self.end_of_run(run, period.end);
+            SampleRun {
+                unit: run.unit.clone(),
+                kind: run.kind.clone(),
+                rows: roll_up(&run.rows, &self.gaps, period.start, end_ms, interval_ms),
+            }
+        };
+
+        Self {
+            runs: self.runs.iter().map(roll_up_run).collect(),
+            gaps: self.gaps.clone(),
+        }
+    }
 }
 
 /// Downsamples into rollup rows, which are stored to outlive the samples or to be read instead of

@@ -6,15 +6,13 @@
 //! were equal, because a mean is not a reading. Python's `History.wide` follows the same rule.
 
 use crate::csv::{format_time, into_text, write_row};
-use crate::gap::{Gap, GapDetail};
-use crate::gap_set::GapSet;
+use crate::gap::Gap;
+use crate::readings::{decode_gaps, decode_rows};
 use crate::series::Series;
-use crate::steps::held_until_ms;
-use crate::trend::HOUR_MS;
-use crate::wire;
+use crate::steps::{ALL_TIME, steps};
 use csv::Writer;
+use labkeeper_model::ErrorCode;
 use labkeeper_model::csv_escape::escape_cell;
-use labkeeper_model::{ErrorCode, Quality};
 use labkeeper_proto::v1;
 use std::iter::{from_fn, once};
 use std::ops::Range;
@@ -43,8 +41,8 @@ pub struct Column {
     pub tag: String,
     /// The unit of the samples; `None` if there are no samples.
     unit: Option<String>,
-    /// The last sample before each row, with its time. A bad sample is stored as NaN.
-    samples: Vec<(i64, Cell)>,
+    /// The period and the value of the last step that begins by each row.
+    steps: Vec<(Range<i64>, Option<Cell>)>,
     /// Sorted, and without overlap.
     gaps: Vec<Gap>,
     /// The number of hours of which only a mean remains. Their cells are empty.
@@ -54,33 +52,11 @@ pub struct Column {
 impl Column {
     /// Returns the value at the time of a row, or `None` if the cell is empty.
     pub fn cell_at(&self, time_ms: i64) -> Option<&Cell> {
-        let (sample_ms, cell) = self.samples[..self
-            .samples
-            .partition_point(|(sample_ms, _)| *sample_ms <= time_ms)]
-            .last()?;
-
-        let is_held = time_ms < held_until_ms(*sample_ms, self.gap_after(*sample_ms));
-        let is_nan = matches!(cell, Cell::Number(number) if number.is_nan());
-        (is_held && !is_nan).then_some(cell)
-    }
-
-    /// Returns the first gap that ends after a time.
-    fn gap_after(&self, time_ms: i64) -> Option<&Gap> {
-        let ended = self.gaps.partition_point(|gap| gap.to_ms <= time_ms);
-        self.gaps.get(ended)
-    }
-
-    /// Returns when a rollup's value begins. One from before version 0.6 has the time of its hour,
-    /// which can lie in a gap.
-    fn start_of_rollup(&self, mut time_ms: i64) -> i64 {
-        let hour_end_ms = (time_ms.div_euclid(HOUR_MS) + 1) * HOUR_MS;
-        while let Some(gap) = self.gap_after(time_ms)
-            && gap.from_ms <= time_ms
-            && gap.to_ms < hour_end_ms
-        {
-            time_ms = gap.to_ms;
-        }
-        time_ms
+        let begun = self
+            .steps
+            .partition_point(|(period, _)| period.start <= time_ms);
+        let (period, cell) = self.steps[..begun].last()?;
+        cell.as_ref().filter(|_| period.contains(&time_ms))
     }
 }
 
@@ -192,7 +168,6 @@ impl WideTable {
             ),
             remedy: "report this as a bug",
         };
-        let rows = wire::rows(message).ok_or_else(malformed)?;
 
         if self
             .columns
@@ -200,26 +175,25 @@ impl WideTable {
             .is_none_or(|column| column.tag != message.tag)
         {
             self.check_size(self.columns.len() + 1)?;
-            let gaps = message.gaps.iter().map(|gap| Gap {
-                from_ms: gap.from_unix_ms,
-                to_ms: gap.to_unix_ms,
-                reason: gap.reason().into(),
-                detail: GapDetail::None,
-            });
             self.columns.push(Column {
                 tag: message.tag.clone(),
                 unit: None,
-                samples: vec![],
-                gaps: GapSet::new(gaps.collect()).into_vec(),
+                steps: vec![],
+                gaps: decode_gaps(message),
                 hours_of_means: 0,
             });
         }
 
         let grid = &self.grid;
         let first_row = self.rows.start;
-        let Some(column) = self.columns.last_mut().filter(|_| !rows.is_empty()) else {
+        let Some(column) = self.columns.last_mut() else {
             return Ok(());
         };
+        let readings = decode_rows(message, &column.gaps).ok_or_else(malformed)?;
+        if readings.rows.is_empty() {
+            return Ok(());
+        }
+
         let unit = column.unit.get_or_insert_with(|| message.unit.clone());
         if *unit != message.unit {
             let message = format!(
@@ -233,28 +207,21 @@ impl WideTable {
             });
         }
 
+        column.hours_of_means += readings.hours_of_means;
+
+        // The last step of a message has no end yet. The first one of the next message follows it.
         let first_row_showing = |time_ms: i64| grid.row_from(time_ms).max(first_row);
-        for row in rows {
-            let is_mean = row.min_max.is_some_and(|(min, max)| min < max);
-            column.hours_of_means += usize::from(is_mean);
-            let from_ms = if row.min_max.is_some() {
-                column.start_of_rollup(row.time_ms)
-            } else {
-                row.time_ms
+        for step in steps(&readings.rows, &column.gaps, ALL_TIME) {
+            let cell = match step.text() {
+                Some(text) => Some(Cell::Text(text.into())),
+                None if step.value.is_nan() => None,
+                None => Some(Cell::Number(step.value)),
             };
 
-            let cell = match (row.quality, row.text) {
-                _ if is_mean => Cell::Number(f64::NAN),
-                (Quality::Bad(_), _) => Cell::Number(f64::NAN),
-                (_, Some(text)) => Cell::Text(text.into()),
-                (_, None) => Cell::Number(row.value),
-            };
-            if column.samples.last().is_some_and(|(time_ms, _)| {
-                first_row_showing(*time_ms) == first_row_showing(from_ms)
-            }) {
-                column.samples.pop();
-            }
-            column.samples.push((from_ms, cell));
+            column.steps.pop_if(|(previous, _)| {
+                first_row_showing(previous.start) == first_row_showing(step.from_ms)
+            });
+            column.steps.push((step.from_ms..step.to_ms, cell));
         }
 
         Ok(())
@@ -325,6 +292,7 @@ pub fn queries(selectors: &[String]) -> Vec<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::wire;
 
     const GOOD: u8 = 1;
     const TIMEOUT: u8 = 6;

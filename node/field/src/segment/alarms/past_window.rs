@@ -1,8 +1,8 @@
 //! Derives the window of a `rate` or `stale` alarm from the history of its tag. Does no I/O.
 
 use labkeeper_detect::{Now, POINTS_PER_WINDOW, PastWindow};
-use labkeeper_history::gap::Gap;
 use labkeeper_history::query::QueryResult;
+use labkeeper_history::steps::{ALL_TIME, Step};
 use labkeeper_model::site::{AlarmKind, AlarmSpec, DeviceSpec, TagSpec};
 use labkeeper_model::{AlarmId, Moment, Quality, TagPath, UncertainReason};
 use std::time::Duration;
@@ -21,13 +21,6 @@ pub(super) struct Lookback {
 struct RateTiming {
     over: Duration,
     poll: Duration,
-}
-
-/// A recorded sample.
-struct Row {
-    time_ms: i64,
-    value: f64,
-    is_usable: bool,
 }
 
 impl Lookback {
@@ -70,45 +63,38 @@ impl Lookback {
 
     /// Returns the window that ends at `start`.
     pub(super) fn window(&self, history: &QueryResult, start: Now) -> PastWindow {
-        let other_unit = history.runs.iter().rposition(|run| run.unit != self.unit);
-        let first_run = other_unit.map_or(0, |index| index + 1);
-
-        let mut rows = vec![];
-        for run in &history.runs[first_run..] {
-            let samples = run.rows.time_ms.iter().zip(&run.rows.value);
-            for ((&time_ms, &value), byte) in samples.zip(&run.rows.quality_byte) {
-                let is_usable = matches!(
-                    byte.quality(),
-                    Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange)
-                );
-                rows.push(Row {
-                    time_ms,
-                    value,
-                    is_usable,
-                });
-            }
+        let mut steps: Vec<Step<'_>> = history.steps(ALL_TIME).collect();
+        if let Some(last_foreign) = steps.iter().rposition(|step| step.unit != self.unit) {
+            steps.drain(..=last_foreign);
         }
 
         match self.rate {
-            Some(timing) => PastWindow::Readings(readings(&rows, &history.gaps, timing, start)),
-            None => PastWindow::Silence(silence(&rows, &history.gaps, start.time.as_millis())),
+            Some(timing) => PastWindow::Readings(readings(&steps, timing, start)),
+            None => PastWindow::Silence(silence(&steps, start.time.as_millis())),
         }
     }
 }
 
+fn is_usable(step: &Step<'_>) -> bool {
+    matches!(
+        step.quality_byte.quality(),
+        Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange)
+    )
+}
+
 /// Returns evenly spaced readings of the latest good period, newest first.
-fn readings(rows: &[Row], gaps: &[Gap], timing: RateTiming, start: Now) -> Vec<(Moment, f64)> {
+fn readings(steps: &[Step<'_>], timing: RateTiming, start: Now) -> Vec<(Moment, f64)> {
     let start_ms = start.time.as_millis();
     let uptime = start.moment.saturating_since(Moment(0));
 
     let mut readings = vec![];
     for point in 0..=POINTS_PER_WINDOW {
         let point_ms = start_ms.saturating_sub(millis(timing.over / POINTS_PER_WINDOW * point));
-        let earlier = rows.partition_point(|row| row.time_ms <= point_ms);
-        let Some(row) = rows[..earlier].last() else {
+        let earlier = steps.partition_point(|step| step.from_ms <= point_ms);
+        let Some(step) = steps[..earlier].last() else {
             break;
         };
-        if !row.is_usable || !row.value.is_finite() {
+        if !step.is_sample() || !is_usable(step) || !step.value.is_finite() {
             if readings.is_empty() {
                 continue;
             }
@@ -117,13 +103,11 @@ fn readings(rows: &[Row], gaps: &[Gap], timing: RateTiming, start: Now) -> Vec<(
 
         // An unchanged value is recorded rarely. Its last reading gets the earliest possible time,
         // because a later one would overstate the rate.
-        let next_gap = gaps.iter().find(|gap| gap.to_ms > row.time_ms);
-        let held_until_ms = next_gap.map_or(point_ms, |gap| gap.from_ms.min(point_ms));
-        let read_ms = held_until_ms.saturating_sub(millis(timing.poll));
+        let read_ms = step.to_ms.min(point_ms).saturating_sub(millis(timing.poll));
 
-        let age = between(read_ms.max(row.time_ms), start_ms);
+        let age = between(read_ms.max(step.from_ms), start_ms);
         if age <= uptime {
-            readings.push((start.moment.saturating_sub(age), row.value));
+            readings.push((start.moment.saturating_sub(age), step.value));
         }
     }
     readings
@@ -131,16 +115,11 @@ fn readings(rows: &[Row], gaps: &[Gap], timing: RateTiming, start: Now) -> Vec<(
 
 /// Returns for how long the latest samples have been unusable. Gaps do not count, so that a restart
 /// of the site raises no alarm.
-fn silence(rows: &[Row], gaps: &[Gap], end_ms: i64) -> Duration {
-    let Some(first) = rows.iter().rev().take_while(|row| !row.is_usable).last() else {
-        return Duration::ZERO;
-    };
-
-    let unrecorded: Duration = gaps
-        .iter()
-        .map(|gap| between(gap.from_ms.max(first.time_ms), gap.to_ms.min(end_ms)))
-        .sum();
-    between(first.time_ms, end_ms).saturating_sub(unrecorded)
+fn silence(steps: &[Step<'_>], end_ms: i64) -> Duration {
+    let unusable = steps.iter().rev().take_while(|step| !is_usable(step));
+    unusable
+        .map(|step| between(step.from_ms, step.to_ms.min(end_ms)))
+        .sum()
 }
 
 fn between(from_ms: i64, to_ms: i64) -> Duration {
@@ -154,24 +133,34 @@ fn millis(duration: Duration) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use labkeeper_history::gap::{GapDetail, GapReason};
-    use labkeeper_model::Timestamp;
+    use labkeeper_history::gap::{Gap, GapDetail, GapReason};
+    use labkeeper_history::query::SampleRun;
+    use labkeeper_history::stored_value::StoredValue;
+    use labkeeper_model::{BadReason, Timestamp, Value};
 
-    fn row(second: i64, value: f64) -> Row {
-        Row {
-            time_ms: second * 1_000,
-            value,
-            is_usable: value.is_finite(),
+    /// Returns samples at these seconds, before a takeover from second 97 to 100.
+    fn history(samples: &[(i64, Option<f64>)]) -> QueryResult {
+        let mut run = SampleRun::default();
+        for (second, number) in samples {
+            let quality = number.map_or(Quality::Bad(BadReason::Timeout), |_| Quality::Good);
+            let value = StoredValue::new(number.map(Value::F64).as_ref(), quality);
+            run.rows.push(second * 1_000, value);
         }
-    }
 
-    fn takeover() -> Gap {
-        Gap {
+        let takeover = Gap {
             from_ms: 97_000,
             to_ms: 100_000,
             reason: GapReason::NoOwner,
             detail: GapDetail::None,
+        };
+        QueryResult {
+            runs: vec![run],
+            gaps: vec![takeover],
         }
+    }
+
+    fn steps(history: &QueryResult) -> Vec<Step<'_>> {
+        history.steps(ALL_TIME).collect()
     }
 
     fn at(second: u64) -> Moment {
@@ -189,20 +178,21 @@ mod tests {
             moment: at(100),
         };
 
-        let found = readings(&[row(10, 4.0), row(90, 9.0)], &[takeover()], timing, start);
+        let steady = history(&[(10, Some(4.0)), (90, Some(9.0))]);
+        let found = readings(&steps(&steady), timing, start);
         assert_eq!(found.first(), Some(&(at(96), 9.0)));
         assert_eq!(found.last(), Some(&(at(67), 4.0)));
 
-        let repaired = [row(10, 4.0), row(80, f64::NAN), row(90, 9.0)];
-        let found = readings(&repaired, &[takeover()], timing, start);
+        let repaired = history(&[(10, Some(4.0)), (80, None), (90, Some(9.0))]);
+        let found = readings(&steps(&repaired), timing, start);
         assert_eq!(found.last(), Some(&(at(90), 9.0)));
     }
 
     #[test]
     fn silence_is_the_recorded_time_since_the_readings_failed() {
-        let rows = [row(10, 4.0), row(50, f64::NAN), row(80, f64::NAN)];
+        let failed = history(&[(10, Some(4.0)), (50, None), (80, None)]);
 
-        assert_eq!(silence(&rows, &[takeover()], 100_000).as_secs(), 47);
-        assert_eq!(silence(&rows[..1], &[takeover()], 100_000), Duration::ZERO);
+        assert_eq!(silence(&steps(&failed), 100_000).as_secs(), 47);
+        assert_eq!(silence(&steps(&failed)[..1], 100_000), Duration::ZERO);
     }
 }
