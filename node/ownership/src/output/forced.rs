@@ -6,7 +6,8 @@
 //!      └────────────────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! A trip keeps watching. A takeover policy ends with the proof, and a lost lease with the write.
+//! A trip keeps watching. A takeover policy ends with the proof or with a trip's delivery, and a
+//! lost lease with the write.
 
 mod assessment;
 
@@ -261,7 +262,11 @@ impl Forced {
             self.convergence.reset();
             self.awaits_arrival = false;
         }
-        if self.cause == Cause::Takeover && self.is_proved() && self.is_delivered {
+
+        // A policy that outlasted a trip would later undo a change at the panel, without a message.
+        let is_done_by_trip = matches!(turn, Turn::Follows { has_arrived: true });
+        let is_done = is_done_by_trip || (self.is_proved() && self.is_delivered);
+        if self.cause == Cause::Takeover && is_done {
             return Operation::End.into();
         }
 

@@ -1,6 +1,6 @@
 //! Tests which readings a forcing trusts.
 
-use super::{Cause, Controller, Demand, Facts, Forcing, Operation, OutputSpec, Response};
+use super::{Cause, Controller, Demand, DemandId, Facts, Forcing, Operation, OutputSpec, Response};
 use crate::Moment;
 use crate::arrival::Motion;
 use crate::job::Event;
@@ -57,6 +57,13 @@ fn is_delivered(access: Access, quality: Option<Quality>) -> bool {
         value: Some(Value::F64(0.0)),
         quality,
     });
+    run_forcing(&mut controller, id, reading.as_ref());
+    controller.is_delivered(id)
+}
+
+/// Returns the facts after five seconds with this reading.
+fn run_forcing(controller: &mut Controller, id: DemandId, reading: Option<&Sample>) -> Facts {
+    let reading = reading.cloned();
     let mut facts = Facts {
         is_read: true,
         is_polled: true,
@@ -77,7 +84,7 @@ fn is_delivered(access: Access, quality: Option<Quality>) -> bool {
         };
         facts.now = facts.now.saturating_add(Duration::from_millis(100));
     }
-    controller.is_delivered(id)
+    facts
 }
 
 #[test]
@@ -88,6 +95,36 @@ fn acknowledgement_ends_a_forcing_only_without_a_readback() {
     assert!(is_delivered(Access::ReadWrite, Some(Quality::Good)));
     assert!(!is_delivered(Access::ReadWrite, Some(stale)));
     assert!(!is_delivered(Access::ReadWrite, None));
+}
+
+#[test]
+fn takeover_policy_ends_when_a_trip_has_made_its_output_safe() {
+    for access in [Access::Write, Access::ReadWrite] {
+        let takeover = Forcing {
+            cause: Cause::Takeover,
+            applied: 0,
+            reason: String::new(),
+            blocks_until: Moment(0),
+            was_set: true,
+        };
+        let policy = Demand::forcing(output(access), takeover, Moment(0));
+
+        let mut controller = Controller::default();
+        let policy = controller.add(policy.expect("a safe value"));
+        let trip = controller.add(trip(access, false));
+
+        let reading = (access == Access::ReadWrite).then_some(Sample {
+            time: Timestamp(0),
+            value: Some(Value::F64(0.0)),
+            quality: Quality::Good,
+        });
+        let facts = run_forcing(&mut controller, trip, reading.as_ref());
+        assert!(controller.is_delivered(trip));
+
+        // It would otherwise wait for the end of the trip, and then undo a change at the panel.
+        let (request, _) = controller.next(policy, Response::Waited, &facts);
+        assert_eq!(request.operation, Operation::End, "{access:?}");
+    }
 }
 
 #[test]
