@@ -71,7 +71,7 @@ def test_safe_action_ends_a_command_that_waits_for_another_device(tmp_path: Path
         assert lab.measure("hall/rack/speed").value == 0
 
 
-@pytest.mark.parametrize("tag", ["purge", "flow"])
+@pytest.mark.parametrize("tag", ["purge", "flow", "speed"])
 def test_safe_action_ends_a_command_for_which_the_device_is_busy(tmp_path: Path, tag: str) -> None:
     with (
         Site(tmp_path, on_free_ports(HEAD + DEVICES), nodes=1) as site,

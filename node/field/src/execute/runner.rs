@@ -56,7 +56,7 @@ pub struct Runner {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Attempt {
     First,
-    /// The last attempt has sent nothing, or the device was busy.
+    /// The last attempt has had no effect on the device.
     Retry,
 }
 

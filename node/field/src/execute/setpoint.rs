@@ -123,10 +123,11 @@ impl Source for Command<'_> {
             }
         };
 
-        match &response {
-            Response::Write(Event::NotSent(_) | Event::Busy(_)) => self.attempt = Attempt::Retry,
-            Response::Write(_) | Response::Forwarded => self.attempt = Attempt::First,
-            _ => {}
+        // A ramp or an inherited setpoint reads first, so a failed read holds it back too.
+        if response.is_failed_attempt() {
+            self.attempt = Attempt::Retry;
+        } else if matches!(response, Response::Write(_) | Response::Forwarded) {
+            self.attempt = Attempt::First;
         }
         response
     }

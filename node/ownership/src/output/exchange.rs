@@ -68,6 +68,19 @@ pub enum Response {
     NotPaused(String),
 }
 
+impl Response {
+    /// Returns whether the device was busy, or could not be reached or read.
+    pub fn is_failed_attempt(&self) -> bool {
+        match self {
+            Self::Write(Event::NotSent(_) | Event::Busy(_)) | Self::Evidence(_, Err(_)) => true,
+            Self::Position(readings) => {
+                matches!(readings.own, Some(Err(_))) || matches!(readings.separate, Some(Err(_)))
+            }
+            _ => false,
+        }
+    }
+}
+
 /// The readings that precede a step of a ramp.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PositionReadings {
