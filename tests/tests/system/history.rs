@@ -258,8 +258,15 @@ async fn parquet_files_outlive_journals_are_readable_and_replicate() -> anyhow::
         "{status}"
     );
 
+    cluster.nodes[2].stop().await?;
+    let incomplete = cli::run(&endpoints, &["history", "verify"])
+        .await?
+        .with_code(1)?;
+    let unverified = format!("the history of {} was not verified", cluster.nodes[2].name);
+    ensure!(incomplete.err.contains(&unverified), "{incomplete:?}");
+
     // Delete the journals on two nodes, and the whole history on the third.
-    for node in &mut cluster.nodes {
+    for node in &mut cluster.nodes[..2] {
         node.stop().await?;
     }
     for (at, node) in cluster.nodes.iter().enumerate() {

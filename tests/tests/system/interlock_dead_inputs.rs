@@ -222,12 +222,15 @@ max_age = "1s"
         site: Some(site.into_inner().site.context("no site")?),
     };
     let plan = client.site().plan_site(request).await?.into_inner();
-    let warned: Vec<String> = plan
-        .problems
-        .iter()
-        .filter(|problem| problem.what.contains(WARNING))
-        .map(|problem| problem.path.join("."))
-        .collect();
-    assert_eq!(warned, ["interlocks.plain.require"]);
+    let warned_of = |text: &str| -> Vec<String> {
+        let problems = plan.problems.iter();
+        let warnings = problems.filter(|problem| problem.what.contains(text));
+        warnings.map(|problem| problem.path.join(".")).collect()
+    };
+    assert_eq!(warned_of(WARNING), ["interlocks.plain.require"]);
+    assert_eq!(
+        warned_of("can trip at a takeover"),
+        ["interlocks.aged.require", "interlocks.plain.require"]
+    );
     cluster.finish()
 }

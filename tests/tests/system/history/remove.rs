@@ -3,9 +3,10 @@
 use super::backup::{store_old_rows, time};
 use super::{DAY_MS, TAG, set_values};
 use anyhow::ensure;
-use labkeeper_tests::Cluster;
 use labkeeper_tests::harness::cli::{self, CliOutput};
 use labkeeper_tests::harness::history::{SampleHistory, now_ms, wait_for_agreement};
+use labkeeper_tests::harness::released::V0_5;
+use labkeeper_tests::{Cluster, Lab, Setup};
 use serde_json::json;
 
 const HOUR_MS: i64 = 3_600_000;
@@ -14,6 +15,16 @@ const MINUTE_MS: i64 = 60_000;
 /// Imports a file with these times and values.
 async fn import(
     cluster: &Cluster,
+    tag: &str,
+    rows: &[(i64, u32)],
+    options: &[&str],
+) -> anyhow::Result<CliOutput> {
+    import_at(cluster, &cluster.endpoints(), tag, rows, options).await
+}
+
+async fn import_at(
+    cluster: &Cluster,
+    endpoints: &str,
     tag: &str,
     rows: &[(i64, u32)],
     options: &[&str],
@@ -27,7 +38,7 @@ async fn import(
     std::fs::write(&file, lines.concat())?;
     let file = file.display().to_string();
     let args = [&["history", "import", &file, "--undeclared"], options].concat();
-    cli::run(&cluster.endpoints(), &args).await
+    cli::run(endpoints, &args).await
 }
 
 async fn remove(
@@ -138,6 +149,82 @@ async fn wrong_import_is_replaced_or_taken_back_on_all_nodes() -> anyhow::Result
         "{audit:?}"
     );
     ensure!(audit.out.contains("removes 4 samples"), "{audit:?}");
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn nodes_of_0_5_0_and_this_build_copy_each_others_history() -> anyhow::Result<()> {
+    let Some(released) = V0_5.program() else {
+        return Ok(());
+    };
+    let setup = Setup::new(3, Lab::standard()?).with_program(&released);
+    let mut cluster = setup.start().await?;
+    upgrade(&mut cluster, 0).await?;
+
+    // Each version imports a file that spans midnight. The node that gets it stores it first.
+    let start = (now_ms()? / DAY_MS - 2) * DAY_MS - 2 * MINUTE_MS;
+    let period = (start, start + HOUR_MS);
+    for (node, minutes, value) in [(0, [0, 2, 4], 4), (1, [1, 3, 5], 9)] {
+        let rows = minutes.map(|minute| (start + minute * MINUTE_MS, value));
+        let endpoint = cluster.nodes[node].grpc.address().to_string();
+        import_at(&cluster, &endpoint, TAG, &rows, &[])
+            .await?
+            .with_code(0)?;
+    }
+    wait_for_values(&cluster, period, &[4.0, 9.0, 4.0, 9.0, 4.0, 9.0]).await?;
+
+    // Both versions own a segment, and so record.
+    let from_ms = now_ms()?;
+    for segment in ["cryo", "furnace", "vacuum"] {
+        let tag = format!("{segment}/bank-{segment}/s01");
+        let args = ["set", &tag, "7", "--wait", "verified"];
+        cli::run(&cluster.endpoints(), &args).await?.with_code(0)?;
+        wait_for_agreement(&cluster, &tag, from_ms, |history| {
+            history.samples.last().and_then(|sample| sample.value) == Some(7.0)
+        })
+        .await?;
+    }
+
+    // A node of version 0.5 would copy a removal without its meaning.
+    let refused = remove(&cluster, TAG, period, &[]).await?;
+    ensure!(refused.err.contains("LAB4015"), "{refused:?}");
+
+    upgrade(&mut cluster, 1).await?;
+    upgrade(&mut cluster, 2).await?;
+    let raise = ["cluster", "level", "raise", "--yes"];
+    cli::run(&cluster.endpoints(), &raise).await?.with_code(0)?;
+
+    remove(&cluster, TAG, period, &[]).await?.with_code(0)?;
+    wait_for_values(&cluster, period, &[]).await?;
+    cluster.finish()
+}
+
+async fn upgrade(cluster: &mut Cluster, node: usize) -> anyhow::Result<()> {
+    cluster.nodes[node].stop().await?;
+    cluster.nodes[node].set_program(None);
+    cluster.nodes[node].start().await?;
+    cluster.wait_settled().await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn removal_names_the_sinks_that_keep_the_rows() -> anyhow::Result<()> {
+    let sink = |name: &str, tags: &str| {
+        format!("[sinks.{name}]\npostgres = 'postgres://lab@127.0.0.1:1/lab'\ntags = ['{tags}']\n")
+    };
+    let lab = Lab::standard()?
+        .text(&sink("archive", "cryo/**"))
+        .text(&sink("other", "cryo/*/gain"));
+    let cluster = Setup::new(3, lab).start().await?;
+
+    let start = now_ms()? - DAY_MS;
+    import(&cluster, TAG, &[(start, 4)], &[])
+        .await?
+        .with_code(0)?;
+    wait_for_values(&cluster, (start, start + HOUR_MS), &[4.0]).await?;
+
+    let output = remove(&cluster, TAG, (start, start + HOUR_MS), &["--json"]).await?;
+    assert_eq!(output.with_code(0)?.json()?["sinks"], json!(["archive"]));
     cluster.finish()
 }
 
