@@ -39,10 +39,8 @@ class Remover:
         self._apply(self._tables | {"devices": self._tables["devices"] | {name: keys}})
 
         # A long outage can have left a hold on the source, which would refuse the run's first step.
-        confirmation = {"tag": keys["settings"]["source"], "actor": requests.ACTOR}
-        outcome, error, _ = requests.exchange(
-            self._nodes.entry.http_port, "holds/confirm", confirmation
-        )
+        port = self._nodes.entry.http_port
+        outcome, error = requests.confirm_hold(port, keys["settings"]["source"])
         assert outcome == Outcome.ACCEPTED, error
 
         with labkeeper.connect(self._nodes.entry.endpoint, actor=requests.ACTOR, timeout=60) as lab:

@@ -74,6 +74,11 @@ def resume(port: int, work: str) -> Outcome:
     return outcome
 
 
+def confirm_hold(port: int, tag: str) -> tuple[Outcome, str]:
+    """A tag without a hold accepts this too."""
+    return _post(port, "holds/confirm", {"tag": tag, "actor": ACTOR})
+
+
 def _acknowledge_all(port: int, device: str) -> tuple[Outcome, str]:
     """Returns the device's alarms that are acknowledged for certain."""
     try:

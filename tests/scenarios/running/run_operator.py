@@ -81,7 +81,10 @@ class RunOperator:
         taken = [entry for entry in list(self._source.log) if entry.kind == Logged.TAKEN]
         levels = [entry.value for entry in taken if entry.value]
         if levels and self._source.values[LEVEL] != levels[-1]:
-            lab.set(self._record.settings["source"], levels[-1], wait="verified")
+            source = self._record.settings["source"]
+            # A long outage can have left a hold on the source, which refuses setpoints.
+            requests.confirm_hold(self._entry.http_port, source)
+            lab.set(source, levels[-1], wait="verified")
 
     def _is_paused(self) -> bool:
         return self._work in requests.paused_work(self._entry.http_port)
