@@ -84,7 +84,7 @@ def test_safe_action_ends_a_command_for_which_the_device_is_busy(tmp_path: Path,
         earlier = send(f"hall/rack/{tag}", 1, wait="committed", expires="1h")
         site.cli("call", "hall/rack/off", "--as", "bob", "--wait", "committed")
 
-        with pytest.raises(labkeeper.DeviceFailed, match="LAB3016.*safe action hall/rack/off"):
+        with pytest.raises(labkeeper.DeviceFailed, match=r"LAB3016.*safe action hall/rack/off"):
             lab.command(earlier.id, wait="written", timeout=20, check=True)
 
 

@@ -57,4 +57,6 @@ class Purge(Program):
         if self.command == "purge":
             self.once("purge", lab.call, "hall/rack/purge", expires="1h")
         else:
-            self.once("purge", lab.set, f"hall/rack/{self.command}", 1, wait="verified", expires="1h")
+            self.once(
+                "purge", lab.set, f"hall/rack/{self.command}", 1, wait="verified", expires="1h"
+            )
