@@ -71,6 +71,41 @@ def test_safe_action_ends_a_command_that_waits_for_another_device(tmp_path: Path
         assert lab.measure("hall/rack/speed").value == 0
 
 
+def test_safe_action_ends_a_started_ramp_that_waits_for_another_device(tmp_path: Path) -> None:
+    devices = DEVICES.replace("ramp = 1 ", "ramp = 0.01 ")
+    with (
+        start_site(tmp_path, nodes=1, rack=devices, programs=("Purge",)) as site,
+        labkeeper.connect(site.endpoints, timeout=60) as lab,
+    ):
+        good(lab, "hall/purge/state")
+        run = lab.start_run("hall/purge", {"command": "speed"})
+        lab.set("hall/rack/may_continue", True, wait="verified")
+        until(lambda: lab.measure("hall/rack/speed").value > 0, "the ramp has started")
+
+        site.fault("cooler", "no_answer")
+        until(lambda: "hall/cooler/comm-fault" in site.cli("alarms"), "the cooler has a fault")
+        lab.call("hall/rack/off", wait="written", timeout=20)
+
+        site.fault("cooler", None)
+        ended = lab.wait_run(run, 60, check=False)
+        assert ended.state == "failed"
+        assert "the safe action hall/rack/off" in ended.message
+
+
+def test_safe_action_ends_a_running_ramp_that_names_it_as_its_stop(tmp_path: Path) -> None:
+    devices = DEVICES.replace("ramp = 1 ", 'ramp = 0.01, stop = "off", position = "speed" ')
+    with (
+        Site(tmp_path, on_free_ports(HEAD + devices), nodes=1) as site,
+        labkeeper.connect(site.endpoints, timeout=60) as lab,
+    ):
+        good(lab, "hall/rack/speed")
+        ramp = lab.set("hall/rack/speed", 1, wait="committed")
+        until(lambda: lab.measure("hall/rack/speed").value > 0, "the ramp has started")
+
+        lab.call("hall/rack/off", wait="written")
+        assert lab.command(ramp.id).state == "cancelled"
+
+
 @pytest.mark.parametrize("tag", ["purge", "flow", "speed"])
 def test_safe_action_ends_a_command_for_which_the_device_is_busy(tmp_path: Path, tag: str) -> None:
     with (
