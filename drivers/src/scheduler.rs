@@ -6,7 +6,8 @@
 //! The request that has been due longest goes first. A poll with several requests is scheduled one
 //! request at a time, so a command waits for at most one request and its confirmation. A device
 //! that does not respond is retried only after its backoff. While other devices on the bus respond,
-//! all retries together use at most a quarter of the bus's time.
+//! all retries together use at most a quarter of the bus's time. A waiting command shortens the
+//! backoff.
 //!
 //! ```text
 //!             connected                    request due
@@ -39,6 +40,9 @@ const RETRY_PAUSE_FACTOR: u32 = 3;
 /// The shortest pause between two priority jobs for offline devices. A refused connection fails at
 /// once, and would otherwise be attempted for every waiting job.
 const PRIORITY_PAUSE_MIN: Duration = Duration::from_millis(250);
+/// The longest pause between the polls of a dead device for which a command waits. The full backoff
+/// is as long as the default deadline, so the command could expire although the device is back.
+const AWAITED_RETRY_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// The next action of a bus.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -313,6 +317,24 @@ impl Scheduler {
         };
 
         link_retry.max(device_retry).filter(|at| *at > now)
+    }
+
+    /// Polls an unavailable device sooner, because a command waits for it. It stays unavailable
+    /// until it responds, because a write without a response would have an unknown outcome.
+    pub(crate) fn shorten_backoff(&mut self, device: usize, now: Instant) {
+        if self.unavailable_until(device, now).is_none() {
+            return;
+        }
+
+        let latest = now + AWAITED_RETRY_DELAY_MAX;
+        if let LinkState::Down { retry_at } = &mut self.link {
+            *retry_at = latest.min(*retry_at);
+        }
+        for group in &mut self.groups[self.devices[device].groups.clone()] {
+            if group.schedule.due() > latest {
+                group.postpone(latest);
+            }
+        }
     }
 
     /// Returns when a priority job for the device may start. It ignores the backoff, and waits only

@@ -33,6 +33,7 @@ impl BusLoop {
             self.poll_all_due().await;
         }
 
+        self.scheduler.shorten_backoff(job.request.device, now());
         let mut ready = self.prepare_write(job.request.device).await;
         if ready.is_ok() {
             ready = self.check_requirements(&job.request).await;
@@ -432,6 +433,11 @@ impl BusLoop {
             return;
         }
 
+        // A ramp reads its position before it writes.
+        if job.is_for_ramp {
+            self.scheduler.shorten_backoff(job.device, now());
+        }
+
         let ready = match self.check_available(job.device) {
             Ok(()) => self.prepare(job.device).await,
             Err(error) => Err(error),
@@ -581,7 +587,7 @@ impl BusLoop {
 
         let wait = retry_at - at;
         Err(DriverError::unreachable(format!(
-            "{name} is not responding and will be retried in {wait:.1?}; last error: {last_error}"
+            "{name} is not responding and will be retried within {wait:.1?}; last error: {last_error}"
         )))
     }
 

@@ -7,7 +7,9 @@ use labkeeper_drivers::bus::QUEUE_LEN;
 use labkeeper_drivers::{BusOptions, NotSentReason, WriteError};
 use labkeeper_model::Value;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 fn two_units() -> Rig {
     rig(
@@ -59,6 +61,29 @@ async fn priority_write_needs_no_first_reading_and_ignores_the_backoff() {
         Err(WriteError::NotSent(_))
     ));
     assert_eq!(write_priority(&rig, "heater").await.unwrap(), Ok(()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiting_command_finds_a_device_that_returns_during_its_backoff() {
+    let rig = two_units();
+    let _task = rig.run();
+
+    // The backoff is random, so one outage could pass by chance.
+    for _ in 0..10 {
+        rig.script.set(1, UnitBehavior::Dead);
+        advance(60_000).await;
+
+        let returns_at = Instant::now() + Duration::from_secs(2);
+        while rig.write("heater").await.unwrap().is_err() {
+            if Instant::now() >= returns_at {
+                rig.script.set(1, UnitBehavior::Healthy);
+            }
+            advance(100).await;
+        }
+
+        // One timeout of 1 s, and the 3 s that the healthy neighbour gets after it.
+        assert!(returns_at.elapsed() < Duration::from_millis(4_500));
+    }
 }
 
 #[tokio::test(start_paused = true)]
