@@ -84,6 +84,8 @@ pub enum CallEnd {
     Returned(String, Vec<Assignment>),
     /// This user stopped it, and its cleanup has run.
     Stopped(String),
+    /// This user stopped it before it was sent.
+    Prevented(String),
     /// It ended early for this reason. A counter cannot show how much of it was executed.
     Interrupted(String),
     /// It ended early, because it was part of this cycle of calls.
@@ -282,6 +284,12 @@ impl ActionJob {
                 now,
                 ErrorCode::Cancelled,
                 format!("stopped by {user} after it had started"),
+            ),
+            CallEnd::Prevented(user) => self.fail(
+                CommandState::Cancelled,
+                now,
+                ErrorCode::Cancelled,
+                format!("stopped by {user} before it was sent"),
             ),
             CallEnd::Deadlocked(cycle) => {
                 let message = msg!(action_deadlocked, cycle);

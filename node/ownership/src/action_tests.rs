@@ -109,6 +109,11 @@ fn end_of_a_method_is_reported_without_reading_the_counter() {
         ),
         (CallEnd::Stopped("ann".into()), CommandState::Cancelled, ""),
         (
+            CallEnd::Prevented("ann".into()),
+            CommandState::Cancelled,
+            "",
+        ),
+        (
             CallEnd::Interrupted("too slow".into()),
             CommandState::Unknown,
             "",

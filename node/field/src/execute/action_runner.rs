@@ -110,7 +110,7 @@ impl Runner {
     /// safe action or a requested stop can still prevent it.
     async fn send_action(&self, action: &mut ActionJob, attempt: Attempt) -> Next {
         if let Some(user) = self.stop_requested_by() {
-            return action.handle_call_end(CallEnd::Stopped(user), clock::now());
+            return action.handle_call_end(CallEnd::Prevented(user), clock::now());
         }
         if let Some(reason) = self.reason_to_cancel(attempt) {
             return action.handle(Event::Refused(ErrorCode::Cancelled, reason), clock::now());
