@@ -4,6 +4,7 @@ use crate::block_ends::BlockEnds;
 use crate::files::day_of;
 use crate::record::{Loss, RemovedPeriod};
 use labkeeper_model::Epoch;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Losses of one tag that are at most this far apart are joined. A lasting overload then adds at
@@ -78,25 +79,27 @@ impl ChunkSpan {
 /// Returns, for each chunk of each source, whether that copy is the one to use. The longest copy
 /// wins, and among equal copies the first source wins.
 pub fn select_copies(sources: &[Vec<&ChunkSpan>]) -> Vec<Vec<bool>> {
-    let mut best: BTreeMap<(Epoch, u64), (u64, usize)> = BTreeMap::new();
+    let mut copies = vec![];
     for (source, spans) in sources.iter().enumerate() {
-        for span in spans {
-            let longest = best.entry(span.key()).or_insert((span.next, source));
-            if span.next > longest.0 {
-                *longest = (span.next, source);
-            }
+        for (index, span) in spans.iter().enumerate() {
+            copies.push((span.key(), Reverse(span.next), source, index));
         }
     }
+    // Years have hundreds of thousands of chunks. Those of a source are mostly in order, so the
+    // stable sort only merges them.
+    copies.sort();
 
-    let is_selected = |source: usize, span: &ChunkSpan| {
-        best.get(&span.key())
-            .is_some_and(|(_, best)| *best == source)
-    };
-    sources
+    let mut selected: Vec<_> = sources
         .iter()
-        .enumerate()
-        .map(|(source, spans)| spans.iter().map(|span| is_selected(source, span)).collect())
-        .collect()
+        .map(|spans| vec![false; spans.len()])
+        .collect();
+    for same_chunk in copies.chunk_by(|one, next| one.0 == next.0) {
+        let (_, _, best_source, _) = same_chunk[0];
+        for &(_, _, source, index) in same_chunk {
+            selected[source][index] = source == best_source;
+        }
+    }
+    selected
 }
 
 /// A selected chunk. The order of the fields is the order of precedence.
