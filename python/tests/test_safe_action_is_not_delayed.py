@@ -1,11 +1,12 @@
 """A safe action does not wait behind a command that can stay open for hours."""
 
 import socketserver
+import subprocess
 import threading
 from pathlib import Path
 
 import pytest
-from harness import Site, on_free_ports, until
+from harness import PROGRAM, Site, on_free_ports, until
 from rigging import HEAD, good
 from test_forced_outputs import start_site
 
@@ -104,6 +105,27 @@ def test_safe_action_ends_a_running_ramp_that_names_it_as_its_stop(tmp_path: Pat
 
         lab.call("hall/rack/off", wait="written")
         assert lab.command(ramp.id).state == "cancelled"
+
+
+def test_safe_action_names_the_ramp_that_goes_on(tmp_path: Path) -> None:
+    devices = DEVICES.replace("ramp = 1 ", "ramp = 0.01 ")
+    with (
+        Site(tmp_path, on_free_ports(HEAD + devices), nodes=1) as site,
+        labkeeper.connect(site.endpoints, timeout=60) as lab,
+    ):
+        good(lab, "hall/rack/speed")
+        lab.set("hall/rack/speed", 1, wait="committed")
+        until(lambda: lab.measure("hall/rack/speed").value > 0, "the ramp has started")
+
+        def notes_of(action: str) -> str:
+            command = [PROGRAM, "call", action, "--endpoint", site.endpoints]
+            return subprocess.run(command, capture_output=True, text=True, check=True).stderr
+
+        assert "goes on" not in notes_of("hall/rack/purge")
+        assert "labkeeper stop hall/rack/speed" in notes_of("hall/rack/off")
+
+        lab.stop("hall/rack/speed")
+        assert "goes on" not in notes_of("hall/rack/off")
 
 
 @pytest.mark.parametrize("tag", ["purge", "flow", "speed"])

@@ -250,6 +250,11 @@ pub fn command(machine: &Machine, record: &TagCommand) -> v1::Command {
             .passed_action(record)
             .map(ToString::to_string)
             .unwrap_or_default(),
+        continuing_ramps: machine
+            .ramps_that_outlast(record)
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
         steps: record.steps.iter().map(Into::into).collect(),
         owner: record
             .owner

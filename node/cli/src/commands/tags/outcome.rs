@@ -221,6 +221,7 @@ pub(crate) async fn send(
     let mut progress = String::new();
     let mut extension_ms = 0;
     let mut has_named_action = false;
+    let mut has_named_ramps = false;
 
     loop {
         let response = client
@@ -275,6 +276,16 @@ pub(crate) async fn send(
                 "the action {0} has not ended, and can change {1} again; to end it: labkeeper stop {0}",
                 command.passed_action, command.tag
             ));
+        }
+
+        if !command.continuing_ramps.is_empty() && !has_named_ramps {
+            has_named_ramps = true;
+            for tag in &command.continuing_ramps {
+                note(format!(
+                    "the ramp of {tag} goes on, and could undo {}; to end it: labkeeper stop {tag}",
+                    command.tag
+                ));
+            }
         }
 
         if level == WaitLevel::Verified && has_finished_unverified(&command) {

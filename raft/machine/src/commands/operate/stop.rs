@@ -47,6 +47,29 @@ impl Machine {
         (!self.site.stopped_by(tag).is_empty()).then_some(accepted)
     }
 
+    /// Returns the tags whose earlier ramps go on after a safe action of their device. Only the site
+    /// knows whether they can undo it, and it declares that with `stop`.
+    pub fn ramps_that_outlast(&self, action: &TagCommand) -> Vec<&TagPath> {
+        let is_sent = matches!(
+            action.state(),
+            CommandState::Written | CommandState::Verified
+        );
+        if action.kind != CommandKind::Action || !is_sent || !self.sets_safe_value(action) {
+            return vec![];
+        }
+
+        let is_ramping = |record: &TagCommand| {
+            self.ramp_of(record)
+                .is_some_and(|ramp| ramp.state == RampState::Ramping)
+        };
+        self.outstanding(action.tag.segment())
+            .filter(|record| record.log_index < action.log_index)
+            .filter(|record| record.tag.device() == action.tag.device())
+            .filter(|record| is_ramping(record) && !self.sets_safe_value(record))
+            .map(|record| &record.tag)
+            .collect()
+    }
+
     /// Ends the commands that a stop overtakes. These include the device's actions, because any of
     /// them may start a move.
     pub(crate) fn cancel_for_stop(&mut self, stop: &TagCommand, effects: &mut Vec<Effect>) {
