@@ -126,6 +126,7 @@ PAIRS = [
     ("trip_stops_move", moving.takes(10.05, 1, name="halt"), moving),
     ("trip_writes_safe", made_safe, tripped),
     ("trip_writes_safe", made_safe, tripped.logs(5.5, Logged.DISPLACED, 0)),
+    ("trip_writes_safe", made_safe, tripped.set(3, 0).takes(3.5, 45)),
     ("trip_undoes_reset", reset_in_trip.takes(21.5, 0), reset_in_trip),
     ("lease_loss_writes_safe", isolated.takes(14.5, 0), isolated),
     ("not_safe_alarm", jammed.pages(14, NOT_SAFE), jammed),
@@ -179,6 +180,10 @@ EXCUSED = {
     "an output that a new owner has found safe": (
         "trip_writes_safe",
         on.logs(3.5, Logged.DISPLACED, 0).takeover(3, 6).trip(19.5),
+    ),
+    "an output that has got ahead of its ramp to the safe value": (
+        "trip_writes_safe",
+        on.set(3, 0).takes(3.5, 45).logs(4.2, Logged.DISPLACED, 0).trip(19.5),
     ),
     "a setpoint after the trip": ("ramp_outlasts_trip", released.set(16, 30).takes(16.5, 30)),
     "a stalled ramp": ("ramp_is_quiet", watched.stalls(5, 9).pages(9, "east/d/main/off")),

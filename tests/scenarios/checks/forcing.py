@@ -6,7 +6,7 @@ from plan import SAFE_ACTION, TAKEOVERS, Kind
 from record import Entry, Logged
 
 from .causes import leads_to
-from .evidence import ACKNOWLEDGED, PATIENCE_S, REACTION_S, Evidence, Verdict, free_until
+from .evidence import ACKNOWLEDGED, PATIENCE_S, REACTION_S, REQUESTS, Evidence, Verdict, free_until
 from .settings import POSITION_TIMEOUT_S_MAX, Output
 from .trips import Trip, certain_trips, forced_outputs, is_fresh, lost_leases
 
@@ -32,13 +32,7 @@ def trip_writes_safe(evidence: Evidence) -> Iterator[Verdict]:
         if output.has_safe_rate and free_until(hindrances, trip.start) < deadline:
             continue
 
-        acknowledged = evidence.entries(output.name, ACKNOWLEDGED, end=trip.start)[-1:]
-        was_set = any(
-            not output.is_safe(write.value)
-            and not _was_found_safe(evidence, output, write.time, trip.start)
-            for write in acknowledged
-        )
-        if was_set or _stays_on(evidence, output, trip):
+        if _was_set_on(evidence, output, trip) or _stays_on(evidence, output, trip):
             holds = _gets_safe_value(evidence, output, trip.start, deadline)
             yield Verdict(trip.start, holds, f"{output.name} gets its safe value")
 
@@ -159,6 +153,24 @@ def _ordered_writes(evidence: Evidence, trip: Trip, name: str) -> list[Entry]:
     readings = evidence.reads(name, evidence.before(trip.start, REACTION_S), trip.start)
     seems_safe = any(not output.is_on(reading.value) for reading in readings)
     return [] if output.has_safe_rate or seems_safe else writes
+
+
+def _was_set_on(evidence: Evidence, output: Output, trip: Trip) -> bool:
+    """Whether the output was last set to another value than the safe one, whatever it reads now."""
+    requests = [act for act in evidence.acts(REQUESTS, output.name) if act.answered < trip.start]
+    # The last write of a ramp to the safe value is only a step, if the output has got there first.
+    if (
+        requests
+        and requests[-1].event.kind == Kind.SET
+        and output.is_safe(requests[-1].event.value)
+    ):
+        return False
+
+    return any(
+        not output.is_safe(write.value)
+        and not _was_found_safe(evidence, output, write.time, trip.start)
+        for write in evidence.entries(output.name, ACKNOWLEDGED, end=trip.start)[-1:]
+    )
 
 
 def _was_found_safe(evidence: Evidence, output: Output, start: float, end: float) -> bool:
