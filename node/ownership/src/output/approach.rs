@@ -267,6 +267,12 @@ impl Approach {
         // A new start from a position that has fallen behind would hide why it has.
         let awaits_position =
             tracking.follows_measured_position() && !self.is_to_safe && !self.is_unconfirmed;
+        // A ramp can start at an undeclared readback, which is not tracked. If that has moved on
+        // before the first step, the step would be a jump.
+        let is_untracked = self.is_to_safe && !tracking.follows_measured_position();
+        let has_left_start = is_untracked
+            && self.last_step != Some(reached)
+            && (location.value - reached).abs() > self.margin(reached);
 
         if self.is_ahead(&location, reached) {
             // A device that gets there sooner by itself, as after "to zero", is left to do so.
@@ -275,7 +281,7 @@ impl Approach {
         }
 
         match (finding.comparison, &self.step) {
-            (Comparison::Follows, Some(step)) => {
+            (Comparison::Follows, Some(step)) if !has_left_start => {
                 if std::mem::take(&mut self.is_late) {
                     self.job.handle_late_step(facts.now);
                 }

@@ -222,6 +222,22 @@ fn safe_ramp_does_not_recharge_a_magnet_that_gets_ahead_of_it() {
 }
 
 #[test]
+fn safe_ramp_starts_again_if_a_magnet_that_was_ahead_turns_back() {
+    for position in DECLARED_OR_NOT {
+        let charged = Equipment::at_rest(5.0, 5.0, 0.5);
+        let mut rig = Rig::set(magnet(Some(0.1), position), charged, 0.0, Committed);
+        rig.run(2_000).run_to_next_write().equipment.goal = Some(0.0);
+        assert!(rig.run(5_000).equipment.actual < 2.5, "{position:?}");
+
+        let stored = rig.equipment.target.expect("a step");
+        (rig.equipment.actual, rig.equipment.goal) = (stored, None);
+
+        let step = rig.run_to_next_write().equipment.target.expect("a step");
+        assert!(stored - step < 0.2, "{position:?}: {stored} to {step}");
+    }
+}
+
+#[test]
 fn trip_never_raises_the_setpoint_of_a_cooling_furnace() {
     for position in [Some("target"), None] {
         let cooling = Equipment {
