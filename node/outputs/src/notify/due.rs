@@ -86,7 +86,7 @@ impl<'a> Entry<'a> {
 struct Ahead {
     /// Whether one of them has failed for a reason that may pass.
     has_backlog: bool,
-    /// Whether this node is sending one of them.
+    /// Whether this node is sending one of them that the receiver has not refused before.
     is_sending: bool,
     /// The index of the first one that can be sent early.
     first_waiting: Option<usize>,
@@ -275,7 +275,8 @@ impl<'e, 'a> Selection<'e, 'a> {
             let is_started = self.started.contains(&index);
             let own = Ahead {
                 has_backlog: entry.pending.attempts > 0 && !entry.is_refused,
-                is_sending: entry.is_in_flight || is_started,
+                // A broken route can have so many retries that one is always in flight.
+                is_sending: (entry.is_in_flight || is_started) && !entry.is_refused,
                 first_waiting: (entry.may_be_early && !is_started).then_some(index),
                 failed_at: entry.failed_at,
             };

@@ -133,6 +133,23 @@ fn retry_of_a_refused_notification_delays_no_new_one() {
 }
 
 #[test]
+fn retry_of_a_refused_notification_does_not_hold_back_a_backlog() {
+    let new = PendingNotification {
+        attempts: 0,
+        ..failed(1, Priority::Low, 10)
+    };
+    let timed_out = failed(2, Priority::Medium, 600);
+    let refused = PendingNotification {
+        is_refused: true,
+        ..failed(3, Priority::High, 9)
+    };
+
+    let machine = with_outbox(webhook_route(), vec![new, timed_out, refused]);
+    assert_eq!(started(&machine, 10, &[3], None), [2]);
+    assert_eq!(started(&machine, 11, &[3], Some((2, failure_at(11)))), [1]);
+}
+
+#[test]
 fn new_leader_knows_of_a_refusal_without_an_attempt_of_its_own() {
     let new = PendingNotification {
         attempts: 0,
