@@ -4,6 +4,7 @@
 use super::approach::{Approach, Progress};
 use super::{Facts, Operation, OutputSpec, Request, Response};
 use crate::Moment;
+use crate::arrival::START_DELAY_MAX;
 use crate::job::{Event, WRITES_MAX, current_value};
 use crate::ramp::RampProfile;
 use crate::ramp_job::RampPlan;
@@ -31,6 +32,7 @@ pub(super) struct ForcedRamp {
     safe: f64,
     /// How far the latest poll of the readback may be behind the ramp, beyond its tolerance.
     lag_max: f64,
+    rate_per_s: f64,
     /// The smallest distance from the safe value so far, and the number of deviations since then.
     closest: f64,
     deviations: u32,
@@ -80,6 +82,7 @@ impl ForcedRamp {
             spec: spec.clone(),
             safe: safe.as_f64()?,
             lag_max: profile.rate_per_s * lag_time.unwrap_or_default().as_secs_f64(),
+            rate_per_s: profile.rate_per_s,
             closest: f64::INFINITY,
             setback: None,
             has_step_failed: false,
@@ -126,6 +129,7 @@ impl ForcedRamp {
             self.has_step_failed = event.error().is_some();
         }
         let was_refused = matches!(response, Response::Write(Event::Faulted(_)));
+        let was_read = matches!(response, Response::Position(_));
 
         let progress = self.approach.next(response, facts);
         // No client follows this ramp.
@@ -146,7 +150,12 @@ impl ForcedRamp {
             self.deviations = 0;
         }
 
-        if self.is_readback_behind(facts) && !is_converging {
+        let is_behind = if self.spec.shows_progress_by_position() {
+            was_read && self.is_position_behind()
+        } else {
+            self.is_readback_behind(facts)
+        };
+        if is_behind && !is_converging {
             self.setback = Some("its readback does not follow its ramp".into());
         }
 
@@ -177,6 +186,18 @@ impl ForcedRamp {
             self.mark = Some(distance);
         }
         is_closer
+    }
+
+    /// Returns whether the reading just taken is short of the last step. The tag's timeout excuses
+    /// nothing here, because a position shows at once whether it makes progress.
+    fn is_position_behind(&self) -> bool {
+        let Some((distance, step)) = self.approach.distance().zip(self.approach.position()) else {
+            return false;
+        };
+
+        let tolerance = self.spec.tolerance(&Value::F64(step));
+        let lag_max = self.rate_per_s * START_DELAY_MAX.as_secs_f64();
+        distance > (step - self.safe).abs() + tolerance + lag_max
     }
 
     /// Finds a device that stores each step without moving, long before the ramp ends.

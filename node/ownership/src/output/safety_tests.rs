@@ -46,6 +46,25 @@ fn early_standstill_is_reported_without_a_declared_position() {
 }
 
 #[test]
+fn standstill_of_a_position_is_reported_early_whatever_else_the_tag_declares() {
+    for timeout_s in [2, 10, 600] {
+        for readback in ["actual", "target"] {
+            let mut tag = TagSpec {
+                position: Some(name("actual")),
+                ..output(Some(0.05), 0.001, timeout_s)
+            };
+            tag.verify.as_mut().expect("it has one").readback = name(readback);
+
+            let mut rig = Rig::trip(tag, Equipment::at_rest(4.0, 4.0, 0.1));
+            assert_eq!(rig.run(15_000).alarms, 0, "{timeout_s} s, {readback}");
+
+            rig.equipment.speed = 0.0;
+            assert!(rig.run(7_000).has_alarm, "{timeout_s} s, {readback}");
+        }
+    }
+}
+
+#[test]
 fn magnet_that_never_starts_is_reported_within_the_time_of_its_first_progress() {
     for rate in [None, Some(0.05)] {
         let stuck = Equipment::at_rest(4.0, 4.0, 0.0);

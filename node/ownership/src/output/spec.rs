@@ -92,6 +92,12 @@ impl OutputSpec {
         }
     }
 
+    /// Returns whether the progress towards the safe value is measured at a prompt position.
+    pub(super) fn shows_progress_by_position(&self) -> bool {
+        let position = self.tag().measured_position(self.name.as_str());
+        position.is_some() && (self.is_own_readback() || self.readback() == position)
+    }
+
     /// Returns whether the device travels to a target, and can rest short of it.
     pub(super) fn moves_by_itself(&self) -> bool {
         self.has_stop || self.tag().done.is_some()
