@@ -3,9 +3,9 @@
 //!
 //! Each notification has its own retry times, which ignore its priority. After a rate limit or an
 //! outage, the first retry would take the receiver's capacity. So a notification whose turn has
-//! come lets the more urgent ones for the same receiver go first, before their own turn. If those
-//! fail again, it is sent all the same. One message that a receiver always refuses thus blocks no
-//! other.
+//! come lets the more urgent ones for the same receiver go first, before their own turn. As soon as
+//! one of those fails again, it is sent all the same. Messages that keep failing thus delay another
+//! by one request at most, however many they are.
 
 use super::message::Urgency;
 use labkeeper_machine::Machine;
@@ -86,7 +86,7 @@ impl<'a> Entry<'a> {
 struct Ahead {
     /// Whether one of them has failed for a reason that may pass.
     has_backlog: bool,
-    /// Whether this node is sending one of them that the receiver has not refused before.
+    /// Whether this node is sending one of them.
     is_sending: bool,
     /// The index of the first one that can be sent early.
     first_waiting: Option<usize>,
@@ -270,23 +270,26 @@ impl<'e, 'a> Selection<'e, 'a> {
             }
 
             let earlier = same_alarm.entry(entry.subject()).or_default();
-            self.start_in_turn(index, queue.more_urgent.merge(*earlier));
+            self.start_in_turn(index, queue.more_urgent, *earlier);
 
             let is_started = self.started.contains(&index);
             let own = Ahead {
                 has_backlog: entry.pending.attempts > 0 && !entry.is_refused,
-                // A broken route can have so many retries that one is always in flight.
-                is_sending: (entry.is_in_flight || is_started) && !entry.is_refused,
+                is_sending: entry.is_in_flight || is_started,
                 first_waiting: (entry.may_be_early && !is_started).then_some(index),
                 failed_at: entry.failed_at,
             };
-            queue.all = queue.all.merge(own);
             *earlier = earlier.merge(own);
+
+            // The retry of a refused message is not worth waiting for, except by its own alarm.
+            let is_sending = own.is_sending && !entry.is_refused;
+            queue.all = queue.all.merge(Ahead { is_sending, ..own });
         }
     }
 
     /// Chooses an entry that is due, or one that must go before it.
-    fn start_in_turn(&mut self, index: usize, ahead: Ahead) {
+    fn start_in_turn(&mut self, index: usize, more_urgent: Ahead, same_alarm: Ahead) {
+        let ahead = more_urgent.merge(same_alarm);
         let entry = self.entries[index];
         let Some(due_since) = entry.due_since else {
             return;
@@ -298,11 +301,12 @@ impl<'e, 'a> Selection<'e, 'a> {
             self.start(index);
             return;
         }
-        if ahead.is_sending {
+
+        let has_yielded = ahead.failed_at.is_some_and(|time| time >= due_since);
+        if same_alarm.is_sending || (more_urgent.is_sending && !has_yielded) {
             return;
         }
 
-        let has_yielded = ahead.failed_at.is_some_and(|time| time >= due_since);
         let first = ahead
             .first_waiting
             .filter(|first| !has_yielded || self.started.contains(first));

@@ -117,6 +117,37 @@ fn notification_that_keeps_failing_blocks_no_other() {
 }
 
 #[test]
+fn notification_waits_for_one_failure_however_many_retries_are_in_flight() {
+    let new = PendingNotification {
+        attempts: 0,
+        ..failed(1, Priority::Medium, 10)
+    };
+    let retries = (2..=4).map(|alarm| failed(alarm, Priority::High, 600));
+    let machine = with_outbox(webhook_route(), [new].into_iter().chain(retries).collect());
+
+    assert!(started(&machine, 11, &[3, 4], Some((2, failure_at(9)))).is_empty());
+    assert_eq!(
+        started(&machine, 11, &[3, 4], Some((2, failure_at(11)))),
+        [1]
+    );
+}
+
+#[test]
+fn retry_does_not_overtake_the_refused_retry_of_its_own_alarm() {
+    let refused = PendingNotification {
+        is_refused: true,
+        ..failed(1, Priority::High, 9)
+    };
+    let route = RouteSpec {
+        resolved: false,
+        ..webhook_route()
+    };
+
+    let machine = with_outbox(route, vec![refused, failed(1, Priority::High, 10)]);
+    assert!(started(&machine, 10, &[1], None).is_empty());
+}
+
+#[test]
 fn retry_of_a_refused_notification_delays_no_new_one() {
     let new = PendingNotification {
         attempts: 0,
