@@ -82,7 +82,7 @@ pub(crate) fn apply(
             repeat_held_value(imported, time_ms, runs);
         }
     }
-    overlay.finish(runs, outdated);
+    overlay.finish(runs, outdated, |time_ms| covers(recorded, time_ms));
 
     *gaps = open_gaps.into_vec();
     if runs.len() > 1 {

@@ -142,13 +142,16 @@ impl RollupOverlay {
         overlay_rows(base, &mut self.by_run[run], overlay, rows, extent);
     }
 
+    /// Returns when the first rollup of an hour starts.
+    fn first_rollup_ms(&self, hour: i64) -> Option<i64> {
+        let of_hour = self.by_run.iter().filter_map(|run| run.hours.get(&hour));
+        let layers = of_hour.flat_map(|rows| &rows.layers);
+        layers.map(|layer| layer.from_ms).min()
+    }
+
     /// Returns the ends of the overlapped hours at which no rollup starts.
     pub(crate) fn open_ends_ms(&self) -> BTreeSet<i64> {
-        let starts_with_rollup = |hour: &i64| {
-            let of_hour = self.by_run.iter().filter_map(|run| run.hours.get(hour));
-            let mut layers = of_hour.flat_map(|rows| &rows.layers);
-            layers.any(|layer| layer.from_ms == hour * HOUR_MS)
-        };
+        let starts_with_rollup = |hour: &i64| self.first_rollup_ms(*hour) == Some(hour * HOUR_MS);
 
         let hours = self.by_run.iter().flat_map(|index| &index.hours);
         let overlapped = hours.filter(|(_, rows)| rows.is_estimate() || rows.is_replaced);
@@ -160,8 +163,13 @@ impl RollupOverlay {
     }
 
     /// Makes the inexact hours uncertain, and the values that hold from them. The `outdated` hours
-    /// are inexact too.
-    pub(crate) fn finish(self, runs: &mut [SampleRun], outdated: BTreeSet<i64>) {
+    /// are inexact too. `is_recorded` says whether the recording covers a time.
+    pub(crate) fn finish(
+        self,
+        runs: &mut [SampleRun],
+        outdated: BTreeSet<i64>,
+        is_recorded: impl Fn(i64) -> bool,
+    ) {
         let mut following: BTreeSet<i64> = outdated.iter().map(|hour| hour + 1).collect();
         let mut inexact = outdated;
         for (&hour, hour_rows) in self.by_run.iter().flat_map(|index| &index.hours) {
@@ -179,14 +187,22 @@ impl RollupOverlay {
         following.retain(|hour| inexact.contains(&(hour - 1)));
         let held = follow_held_values(runs, &mut following);
 
+        // After a gap, a recording has no value until its next reading, so its rollup starts late.
+        // An imported value would have held until then.
+        let mut reached_ms = BTreeSet::new();
+        for hour in following {
+            let start_ms = hour * HOUR_MS;
+            let late_ms = self.first_rollup_ms(hour).filter(|ms| *ms > start_ms);
+            reached_ms.insert(start_ms);
+            reached_ms.extend(late_ms.filter(|_| is_recorded(start_ms)));
+        }
+
         for SampleRun { rows, .. } in runs {
             for (row, &time_ms) in rows.time_ms.iter().enumerate() {
                 let hour = hour_of(time_ms);
                 let is_inexact = inexact.contains(&hour);
                 let is_held = held.contains(&hour) && rows.rollups.contains_key(&row);
-                let starts_with_inexact_value =
-                    time_ms == hour * HOUR_MS && following.contains(&hour);
-                if !is_inexact && !is_held && !starts_with_inexact_value {
+                if !is_inexact && !is_held && !reached_ms.contains(&time_ms) {
                     continue;
                 }
 
