@@ -291,8 +291,8 @@ impl Compactor {
             .any(|(_, copy)| copy.key() == span.key() && copy.next >= span.next))
     }
 
-    /// Lists the merges that are due, or else the rollups. A merge replaces the files that a rollup
-    /// would read.
+    /// Lists the merges that are due, or else the rollups and their merges. A merge replaces the
+    /// files that a rollup would read.
     fn due_steps(&self, now_ms: i64, importing: &SegmentDays) -> VecDeque<Step> {
         let samples = self.samples.files();
         let hours = self.hours.files();
@@ -310,11 +310,24 @@ impl Compactor {
 
         self.forget_outdated([samples.clone(), hours]);
         let rolled_up = self.rolled_up.lock();
-        samples
+        let due: Vec<FileName> = samples
             .into_keys()
             .filter(|name| !rolled_up.contains(name) && is_day_complete(name, now_ms, importing))
-            .map(Step::RollUp)
-            .collect()
+            .collect();
+
+        // After an import of years, each query would otherwise open a file of rollups for each day.
+        let period_of = |name: &FileName| Tier::Hours.period_start(name.day);
+        let is_same_period = |one: &FileName, next: &FileName| {
+            one.segment == next.segment && period_of(one) == period_of(next)
+        };
+        for days in due.chunk_by(is_same_period) {
+            steps.extend(days.iter().cloned().map(Step::RollUp));
+            steps.push_back(Step::MergeHours(FileName {
+                day: period_of(&days[0]),
+                ..days[0].clone()
+            }));
+        }
+        steps
     }
 
     /// Merges a group of files in the segment and period of `first`, if that is still due.

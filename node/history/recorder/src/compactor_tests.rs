@@ -523,12 +523,9 @@ fn long_absent_node_fetches_evicted_data_as_files() {
     assert_eq!(differing_files(local_files, &day_digests(&peer_files)), []);
 }
 
-/// Restarts a node that has a file for each of `days`. Returns how often its first round copies the
-/// whole list of sample files.
-fn listings_after_a_restart(days: u64) -> usize {
-    let samples = SimulatedDisk::default();
-    let hours = SimulatedDisk::default();
-    let mut node = TestNode::start(&samples, 0).expect("disk space");
+/// Returns a node that has recorded on each of `days`, and has compacted nothing.
+fn node_with_days(samples: &SimulatedDisk, days: u64) -> TestNode {
+    let mut node = TestNode::start(samples, 0).expect("disk space");
     for day in 0..=days {
         let start = day * DAY;
         let recording = node.record(day + 1, start);
@@ -536,6 +533,29 @@ fn listings_after_a_restart(days: u64) -> usize {
         drop(recording);
         node.round(start + 4);
     }
+    node
+}
+
+#[test]
+fn rollups_of_a_period_are_merged_before_those_of_the_next_are_built() {
+    let samples = SimulatedDisk::default();
+    let hours = SimulatedDisk::default();
+    let node = node_with_days(&samples, 70);
+    node.compact_with_retention(&samples, &hours, 70 * DAY + 4_000, 400)
+        .expect("disk space");
+
+    // Files are numbered in the order in which they are written.
+    let store = node.recorder.store(Tier::Hours).expect("an open store");
+    let numbers: Vec<u64> = store.files().keys().map(|name| name.number).collect();
+    assert_eq!(numbers[..2], [33, 66]);
+}
+
+/// Restarts a node that has a file for each of `days`. Returns how often its first round copies the
+/// whole list of sample files.
+fn listings_after_a_restart(days: u64) -> usize {
+    let samples = SimulatedDisk::default();
+    let hours = SimulatedDisk::default();
+    let node = node_with_days(&samples, days);
     let now = days * DAY + 4_000;
     node.compact_with_retention(&samples, &hours, now, 400)
         .expect("disk space");
