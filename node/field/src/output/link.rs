@@ -159,6 +159,15 @@ impl Link {
             let reading = self.read_position(&done.tag).await;
             readings.motion = Motion::of_done(done, self.spec.device(), reading);
         }
+
+        // On a slow bus, polls come between these reads. A device that moves by itself has gone on
+        // meanwhile, and a step from its older position would drive it back.
+        if let (Some(tag), Some(Ok(position))) = (separate, &mut readings.separate)
+            && let Some((polled, _)) = self.bus.last_reading(self.device.as_str(), tag.as_str())
+            && is_newer_and_good(&polled.sample, position)
+        {
+            *position = polled.sample;
+        }
         readings
     }
 
@@ -273,6 +282,10 @@ impl Link {
         }
         Ok(())
     }
+}
+
+fn is_newer_and_good(polled: &Sample, read: &Sample) -> bool {
+    polled.quality == Quality::Good && polled.time > read.time
 }
 
 /// Returns what the bus knows about a device, without a request. Only a ramp compares readings.
