@@ -102,6 +102,11 @@ impl Convergence {
         progress.is_some_and(|(_, at)| now.saturating_since(at) <= self.pause_max())
     }
 
+    /// Returns whether no progress is overdue, neither the first nor a further one.
+    pub(super) fn is_on_time(&self, now: Moment) -> bool {
+        self.is_approaching(now) || self.may_start_yet(now)
+    }
+
     fn pause_max(&self) -> Duration {
         let last = self.last_progress.unwrap_or_default();
         let pause = last.saturating_mul(SLOWDOWN_MAX).min(PAUSE_MAX);

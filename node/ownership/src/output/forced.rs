@@ -64,6 +64,8 @@ pub(super) struct Forced {
 
     proof: Proof,
     convergence: Convergence,
+    /// Whether the device has set out for the safe value by itself, and no ramp has moved it since.
+    has_own_move: bool,
     is_delivered: bool,
     /// Why the output is not confirmed safe.
     doubt: Option<String>,
@@ -113,6 +115,7 @@ impl Forced {
             awaits_arrival: false,
             is_reported: false,
             proof: Proof::default(),
+            has_own_move: false,
             is_delivered: false,
             doubt: None,
             is_on_schedule: false,
@@ -142,7 +145,7 @@ impl Forced {
 
     pub(super) fn safety(&mut self, now: Moment) -> Safety {
         let doubt = match &self.ramp {
-            Some(ramp) => ramp.doubt(now),
+            Some(ramp) => ramp.doubt(now).or_else(|| self.own_move_doubt(now)),
             None if self.is_on_schedule => None,
             None => self.doubt.clone(),
         };
@@ -158,6 +161,12 @@ impl Forced {
             Safety::Confirmed => Safety::Pending,
             safety => safety,
         }
+    }
+
+    /// A ramp that follows a stalled move of the device gets no new time for its first progress.
+    fn own_move_doubt(&self, now: Moment) -> Option<String> {
+        let has_stalled = self.has_own_move && !self.convergence.is_on_time(now);
+        has_stalled.then(|| "its position has stopped short of its safe value".into())
     }
 
     fn is_proved(&self) -> bool {
@@ -229,13 +238,14 @@ impl Forced {
             return Some(Operation::ReadEvidence(Some(READ_TIMEOUT)).into());
         }
 
-        let is_converging =
-            self.convergence.is_approaching(facts.now) || self.convergence.may_start_yet(facts.now);
+        let is_converging = self.convergence.is_on_time(facts.now);
         let Some(mut request) = ramp.next(response.clone(), facts, is_converging) else {
             // The ramp has found the output at the safe value, but the attempt needs a write.
             let has_written = matches!(response, Response::Write(_) | Response::Forwarded);
             return (!has_written).then(|| Operation::Write(self.safe.clone()).into());
         };
+
+        self.has_own_move &= !ramp.has_moved;
 
         // A device that is still sweeping may refuse or ignore each step.
         self.is_stop_owed &= !ramp.has_moved;
@@ -253,6 +263,7 @@ impl Forced {
         self.proof.is_outdated |= is_elsewhere;
         if self.has_own_safe_move(&state, facts) {
             self.convergence.handle_start(facts.now);
+            self.has_own_move = true;
         }
 
         self.update_doubt(&state, facts, turn);
@@ -260,6 +271,7 @@ impl Forced {
         self.repeat_after_interruption(facts);
         if self.is_proved() {
             self.convergence.reset();
+            self.has_own_move = false;
             self.awaits_arrival = false;
         }
 

@@ -74,6 +74,28 @@ fn magnet_that_never_starts_is_reported_within_the_time_of_its_first_progress() 
 }
 
 #[test]
+fn ramp_gives_no_new_time_to_a_device_whose_own_move_has_stalled() {
+    // A persistent magnet that was sent to zero: only its leads move.
+    for (rate, comes_to_rest) in [(0.12, false), (0.12, true), (0.001, false)] {
+        let persistent = Equipment {
+            goal: Some(0.0),
+            ..Equipment::at_rest(0.0, 4.0, 0.0)
+        };
+        let tag = TagSpec {
+            verify: output(None, 0.04, 600).verify,
+            ..magnet(Some(rate), Some("actual"))
+        };
+
+        let mut rig = Rig::trip(tag, persistent);
+        rig.run(6_500);
+        if comes_to_rest {
+            rig.equipment.goal = None;
+        }
+        assert!(rig.run(4_500).has_alarm, "{rate}, {comes_to_rest}");
+    }
+}
+
+#[test]
 fn position_shows_the_progress_of_a_tag_that_is_its_own_readback() {
     let mut tag = magnet(None, Some("actual"));
     tag.verify.as_mut().expect("it has one").readback = name("target");
