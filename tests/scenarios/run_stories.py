@@ -66,6 +66,9 @@ decaying = forced.uses(PROGRAM, "Decay").records(8, 10, level=0).begins_point(12
 
 taken_over = begun.takeover(5, 12).misses("door", 5, 15)
 reset = taken_over.logs(7, Logged.DISPLACED, 0, LEVEL)
+# The first owner is still waiting for the level's return when the next one writes it again.
+lost = begun.logs(2, Logged.DISPLACED, 0, LEVEL).takeover(8, 15).takes(16, 10, name=LEVEL)
+lost = lost.records(17, 10)
 switched_off = taken_over.takes(12.5, 0, name=LEVEL)
 interrupted = taken_over.shows(1.6, "done", 0)
 undeclared = interrupted.uses(MAGNET, "Magnet")
@@ -129,6 +132,7 @@ PAIRS = [
     ("rows_are_complete", gapped.has(warning="a row was dropped"), gapped),
     ("forced_run_pauses", paused.records(12, 10), forced.records(8, 10, level=0)),
     ("forced_run_pauses", paused.records(12, 10), forced.records(8, 10).pauses(9, row_count=1)),
+    ("forced_run_pauses", lost.pauses(7), lost),
     ("return_changes_no_output", heated, heated.takes(23.5, 0)),
     ("return_changes_no_output", ramping.returns(20, 32), ramping.returns(20, 23)),
     ("return_changes_no_output", waited, waited.takes(32.5, 0, name=LEVEL)),
@@ -159,6 +163,10 @@ EXCUSED = {
         reset.configure("site", resume_unattended=True).records(13, 10, level=0),
     ),
     "a run that opts out": ("forced_run_pauses", decaying),
+    "a level that is reasserted within the alarm's delay": (
+        "forced_run_pauses",
+        lost.configure(f"devices.d.tags.{LEVEL}", takeover="reassert"),
+    ),
     "a run that has set its output again": (
         "forced_run_pauses",
         halfway.takes(5.2, 0, name=LEVEL).begins_point(8.5, 20).records(30, 20),

@@ -23,6 +23,8 @@ from .settings import is_same, seconds
 
 # A failover with the default timing and the start of the gauge's driver take longer than this.
 FAILOVER_S_MIN = 4
+# How long the manual lets a reading differ before `setpoint-lost` is raised.
+LOSS_DELAY_S = 5
 # Each pause adds to the warning of its run. Its reader must learn that a row is missing.
 DROPPED = "dropped"
 
@@ -147,10 +149,14 @@ def forced_run_pauses(evidence: Evidence) -> Iterator[Verdict]:
     if not _pauses_when_forced(evidence):
         return
 
+    # A level that returns within the delay of its alarm pauses nothing.
+    is_reasserted = evidence.outputs[LEVEL].keys.get("takeover") == "reassert"
+    seen_s = LOSS_DELAY_S + PATIENCE_S if is_reasserted else REACTION_S
+
     for number, row in enumerate(evidence.run.rows):
         for loss in _losses_of_row(evidence, row):
             is_forced = loss.kind == Logged.TAKEN
-            is_seen = _has_owner(evidence, loss.time, evidence.after(loss.time, REACTION_S))
+            is_seen = _has_owner(evidence, loss.time, evidence.after(loss.time, seen_s))
             if (is_forced or is_seen) and evidence.after(loss.time, REACTION_S) < row.time:
                 pauses = _pauses_after(evidence, loss.time)
                 holds = any(pause.row_count <= number for pause in pauses)
