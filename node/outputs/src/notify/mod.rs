@@ -36,6 +36,7 @@ use labkeeper_raft::{Cluster, Role};
 use labkeeper_supervision::{ChildError, Context};
 use senders::Senders;
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -132,21 +133,29 @@ async fn send_notifications(
         tokio::select! {
             biased;
             () = ctx.cancelled() => return Ok(()),
-            Some(done) = tasks.join_next() => match done {
-                Ok((number, progress)) => {
+            Some(first) = tasks.join_next() => {
+                // A round visits the whole outbox. With one result per round, a flood would leave
+                // finished deliveries in flight for seconds, and others would wait for them.
+                for result in iter::once(first).chain(iter::from_fn(|| tasks.try_join_next())) {
+                    // After an error, the supervisor restarts this worker, and the notifications in
+                    // flight are sent again.
+                    let (number, progress) = result?;
                     in_flight.remove(&number);
                     partial.insert(number, progress);
-                    context.cluster.read(|machine| {
-                        let waiting: BTreeSet<u64> = machine.pending_notifications().map(|pending| pending.number).collect();
-                        partial.retain(|number, _| waiting.contains(number));
-                    });
                 }
-                // The supervisor restarts this worker, and the notifications in flight are sent
-                // again.
-                Err(error) => return Err(error.into()),
-            },
+                forget_ended(&context.cluster, &mut partial);
+            }
             changed = state_changes.changed() => if changed.is_err() { return Ok(()) },
             () = sleep(POLL_INTERVAL) => {}
         }
     }
+}
+
+/// Drops the progress of the notifications that have left the outbox.
+fn forget_ended(cluster: &Cluster, partial: &mut BTreeMap<u64, DeliveryProgress>) {
+    let waiting: BTreeSet<u64> = cluster.read(|machine| {
+        let pending = machine.pending_notifications();
+        pending.map(|pending| pending.number).collect()
+    });
+    partial.retain(|number, _| waiting.contains(number));
 }
