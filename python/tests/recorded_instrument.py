@@ -185,7 +185,8 @@ class _Socket(Link):
 
     def __init__(self, recorder):
         super().__init__()
-        self._recorder, self._timeout_ms = recorder, TIMEOUT_MS
+        self._recorder = recorder
+        self._link_state.timeout_ms = TIMEOUT_MS
 
     def _send(self, data, *, afresh):
         if afresh:

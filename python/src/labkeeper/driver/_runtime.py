@@ -48,7 +48,7 @@ from ._execution._transactions import Transactions
 from ._links import _serial_lock
 from ._links._address import Address, parse_options
 from ._links._errors import is_visa_error, link_failure_as_cause, refused_values
-from ._links._link import DeviceError, Link, WriteRefused, require_method_thread
+from ._links._link import DeviceError, Link, WriteRefused, require_method_thread, state_of
 from ._links._transports import TRANSPORTS, Transport
 
 if TYPE_CHECKING:
@@ -110,7 +110,7 @@ class NodeLink(Link):
         """`joins_queries` says whether the node can send and receive for one message."""
         super().__init__()
         self._runtime = runtime
-        self._timeout_ms = timeout_ms
+        self._link_state.timeout_ms = timeout_ms
         self._joins_queries = joins_queries
         self._unsent_query: bytes | None = None
 
@@ -118,13 +118,12 @@ class NodeLink(Link):
         """Passes the query to the node with the first receive, which saves a round trip."""
         # An adapter needs a further command before the receive. Without a terminator, there is no
         # receive.
-        if not self._joins_queries or self._gpib or not self.receive_end:
+        if not self._joins_queries or self._link_state.gpib or not self.receive_end:
             return super()._query(line, timeout_ms)
 
         query = self._encoded(line)
         self._prepare_send(query)
-        self._is_input_stale = False
-        self._is_first_send = False
+        self._link_state.begin_send()
 
         self._unsent_query = query
         try:
@@ -136,7 +135,7 @@ class NodeLink(Link):
         self._exchange(send={"data": data, "afresh": afresh})
 
     def _receive(self) -> bytes:
-        return self._receive_within(self._timeout_ms)
+        return self._receive_within(self._link_state.timeout_ms)
 
     def _receive_within(self, timeout_ms: int) -> bytes:
         query = self._unsent_query
@@ -148,19 +147,21 @@ class NodeLink(Link):
 
     def _exchange(self, **fields: Any) -> bytes:
         require_method_thread()
+        state = self._link_state
         response = self._runtime.exchange(pb.FromDriver(**fields))
+
         if response.HasField("failure"):
-            self._failure = to_exception(response.failure)
-            if not self._receipts and isinstance(self._failure, ConnectionError):
-                self._failure = ConnectionError(
-                    f"{self._failure}, and nothing was ever received; if the address is a gate, "
+            state.failure = to_exception(response.failure)
+            if not state.receipts and isinstance(state.failure, ConnectionError):
+                state.failure = ConnectionError(
+                    f"{state.failure}, and nothing was ever received; if the address is a gate, "
                     f"{GATE_REMEDY}"
                 )
-            raise self._failure
+            raise state.failure
 
-        if not self._receipts and response.received.startswith(GATE_REFUSALS):
-            self._failure = ConnectionError(f"the address is a gate; {GATE_REMEDY}")
-            raise self._failure
+        if not state.receipts and response.received.startswith(GATE_REFUSALS):
+            state.failure = ConnectionError(f"the address is a gate; {GATE_REMEDY}")
+            raise state.failure
         return bytes(response.received)
 
 
@@ -385,13 +386,14 @@ class Runtime:
     def _handle(self, kind: str, request: Any) -> dict[str, Any]:
         expected = (*EXPECTED_ERRORS, *self._driver.expected)
         if isinstance(self._driver.link, Link):
-            self._driver.link._begin_request(
-                is_first_send=kind in ("read", "probe", "write", "resume_setter"),
+            link_state = state_of(self._driver.link)
+            link_state.begin_request(
+                is_getter_or_setter=kind in ("read", "probe", "write", "resume_setter"),
                 is_open=kind == "open",
             )
             if self._follows_other_device:
                 self._follows_other_device = False
-                self._driver.link._discard_input()
+                link_state.discard_input()
 
         try:
             match kind:
@@ -536,7 +538,7 @@ class Runtime:
             self._driver.link = NodeLink(
                 self, hello.timeout_ms, joins_queries=hello.receives_after_send
             )
-            self._driver.link._use_gpib(address.options.get("gpib"), hello.timeout_ms)
+            state_of(self._driver.link).use_gpib(address.options.get("gpib"))
         elif transport := TRANSPORTS.get(hello.link):
             # Only a bench has no guard. No node gives it turns on the link.
             self._transport = transport(
@@ -596,8 +598,8 @@ class Runtime:
 
     def _probe(self, name: str) -> bool:
         """Calls a getter, and returns whether the instrument was seen to respond."""
-        link = self._driver.link if has_link(self._driver) else Link()
-        receipts = link._receipts
+        link_state = state_of(self._driver.link if has_link(self._driver) else Link())
+        receipts = link_state.receipts
         reads = set[str]()
 
         def call_noting_reads(name: str) -> Any:
@@ -609,8 +611,8 @@ class Runtime:
             value = self._getters.call(name, call_noting_reads, may_reopen=lambda: False)
 
         if has_link(self._driver):
-            link._discard_late_responses()
-            return link._receipts != receipts
+            link_state.discard_late_responses()
+            return link_state.receipts != receipts
 
         self._report_doubt()  # Only close() and open() can discard the input.
         return bool(reads) and value is not None

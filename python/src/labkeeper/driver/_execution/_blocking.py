@@ -22,7 +22,7 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass
 from threading import current_thread, local
 
-from .._links._link import Link, MethodThread
+from .._links._link import Link, MethodThread, state_of
 
 _sleep = time.sleep
 # Gets the duration and the real `time.sleep`.
@@ -75,7 +75,7 @@ class _SetterThread(MethodThread):
         super().__init__(daemon=True)
         self._setter = setter
         self._is_cleaning_up = is_cleaning_up
-        self._link = link
+        self._link_state = state_of(link)
         self._timeout = timeout
         self.step_ends: queue.SimpleQueue[Pause | BaseException | None] = queue.SimpleQueue()
         self.may_continue: queue.SimpleQueue[bool] = queue.SimpleQueue()
@@ -110,13 +110,13 @@ class _SetterThread(MethodThread):
         if (self._slept or is_step_long) and self._can_pause(after_command=True):
             self._pause(0)
         self._is_query = b"?" in data
-        self._receipts_at_send = self._link._receipts
+        self._receipts_at_send = self._link_state.receipts
         self._slept = 0.0
 
     def _can_pause(self, *, after_command: bool) -> bool:
-        if self._is_stopped or self._link._input_buffer.strip():
+        if self._is_stopped or self._link_state.input_buffer.strip():
             return False
-        return self._receipts_at_send != self._link._receipts or (
+        return self._receipts_at_send != self._link_state.receipts or (
             after_command and not self._is_query
         )
 
@@ -126,7 +126,7 @@ class _SetterThread(MethodThread):
         self._receipts_at_send = None
         self._slept = 0.0
         self._step_began_at = time.monotonic()
-        self._link._discard_input()
+        self._link_state.discard_input()
         self._raise_if_stopped()
 
     def _raise_if_stopped(self) -> None:

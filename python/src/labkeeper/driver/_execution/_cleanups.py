@@ -18,7 +18,7 @@ from types import CodeType
 
 from .._declarations._class import Driver, declared_cleanups
 from .._links._errors import is_visa_error, link_failure_as_cause
-from .._links._link import DeviceError
+from .._links._link import DeviceError, state_of
 from ._getters import PARSE_ERRORS
 from ._guard import Guard, has_link
 
@@ -68,13 +68,13 @@ class Cleanups:
             return
 
         was_owed = tag in self._owed
-        sends = driver.link._sends if has_link(driver) else None
+        sends = state_of(driver.link).sends if has_link(driver) else None
         self._owed[tag] = _Owed(driver)
         try:
             yield
         except (ValueError, DeviceError):
             # The value was refused before any send. The caller is told that nothing was done.
-            if not was_owed and has_link(driver) and driver.link._sends == sends:
+            if not was_owed and has_link(driver) and state_of(driver.link).sends == sends:
                 del self._owed[tag]
             raise
 

@@ -18,7 +18,7 @@ from typing import TypeVar
 from ...errors import Unreachable
 from .._declarations._class import Driver
 from .._links._errors import is_visa_error, is_visa_timeout, raise_link_failure
-from .._links._link import DeviceError, Link
+from .._links._link import DeviceError, Link, state_of
 from ._port import ConfigError
 
 T = TypeVar("T")
@@ -62,8 +62,9 @@ class Getters:
         does not concern the connection.
         """
         link = self._driver.link if isinstance(self._driver.link, Link) else Link()
-        timeouts = link._timeouts
-        link._failure = None
+        link_state = state_of(link)
+        timeouts = link_state.timeouts
+        link_state.failure = None
         try:
             try:
                 value = getter(name)
@@ -74,7 +75,7 @@ class Getters:
             cause = error.__context__ or error
             self._record(
                 name,
-                is_troubled=link._timeouts != timeouts
+                is_troubled=link_state.timeouts != timeouts
                 or isinstance(cause, TimeoutError)
                 or is_visa_timeout(cause),
             )
@@ -100,7 +101,7 @@ class Getters:
             self._record(name, is_troubled=True)
             raise DeviceError(f"{name} raised {type(error).__name__}: {error}") from error
 
-        self._record(name, is_troubled=link._timeouts != timeouts)
+        self._record(name, is_troubled=link_state.timeouts != timeouts)
         return value
 
     def _concerns_connection(self, error: Exception) -> bool:

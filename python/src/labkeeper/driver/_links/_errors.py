@@ -7,7 +7,7 @@ import dis
 import traceback
 from collections.abc import Iterator
 
-from ._link import DeviceError, Link
+from ._link import DeviceError, Link, state_of
 
 
 class IgnoredSetting(UserWarning):
@@ -39,7 +39,7 @@ def link_failure_as_cause(link: Link) -> Iterator[None]:
     QCoDeS ignores a timeout of `*IDN?`, and its constructors then fail with an unrelated exception.
     That is not a bug of the driver.
     """
-    link._failure = None
+    state_of(link).failure = None
     try:
         yield
     except Exception as error:
@@ -50,8 +50,9 @@ def link_failure_as_cause(link: Link) -> Iterator[None]:
 def raise_link_failure(link: Link, error: Exception) -> None:
     """Raises the link's last error if `error` may be its consequence."""
     is_own_cause = isinstance(error, OSError | DeviceError) or is_visa_timeout(error)
-    if link._failure is not None and not is_own_cause:
-        raise link._failure from error
+    failure = state_of(link).failure
+    if failure is not None and not is_own_cause:
+        raise failure from error
 
 
 @contextlib.contextmanager
@@ -68,11 +69,11 @@ def refused_values(link: Link, *, is_action: bool = False) -> Iterator[None]:
     So is every `ValueError` of an action, because a caller who is told that an action failed may
     run it again.
     """
-    sends = link._sends
+    sends = state_of(link).sends
     try:
         yield
     except ValueError as error:
-        if link._sends != sends:
+        if state_of(link).sends != sends:
             raise
 
         # QCoDeS appends its context to the exception's arguments.

@@ -5,11 +5,12 @@ from __future__ import annotations
 import contextlib
 import threading
 from collections.abc import Callable
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from . import _serial_lock
 from ._line_settings import apply_to_port
-from ._prologix import Prologix
+from ._state import LinkState
 
 if TYPE_CHECKING:
     from pyvisa.resources import MessageBasedResource
@@ -70,29 +71,13 @@ class Link:
     send_end = "\n"
     receive_end = "\n"
     encoding = "latin-1"
-    _is_input_stale = False
-    _is_first_send = False  # The runtime sets this when a getter or a setter begins.
-    # Counts the attempts to send, so that the runtime knows whether a failed setter can have
-    # changed the instrument.
-    _sends = 0
-    # Count the reads that have returned bytes, and those that have timed out.
-    _receipts = _timeouts = 0
     # The write guard, which may raise `WriteRefused`.
     _before_send: ClassVar[Callable[..., None]] = staticmethod(lambda _: None)
-    # The last error of the node's link, which a library may have caught.
-    _failure: Exception | None = None
-    _gpib: Prologix | None = None  # The adapter between the connection and the instrument.
-    _holds_responses = False  # Whether a response waits in the instrument until it is fetched.
-    _may_hold_late_response = False
-    # Whether the instrument has marked the last received byte as the end of its response.
-    _has_message_ended = False
-    # The most bytes that the next receive may fetch from an instrument that holds its responses.
-    _bytes_wanted: int | None = None
-    _timeout_ms = 0  # The device's timeout, if the link knows it.
-    _is_getter_or_setter = False  # Such a method ends within the device's timeout.
 
-    def __init__(self) -> None:
-        self._input_buffer = bytearray()
+    @cached_property
+    def _link_state(self) -> LinkState:
+        # A user's subclass need not call `__init__`.
+        return LinkState()
 
     def ask(self, line: str, *, timeout: float | None = None) -> str:
         """Discards unread input, sends a line, and returns the response line.
@@ -106,7 +91,7 @@ class Link:
             >>> link.ask("PV?")
             '21.0'
         """
-        self._discard_input()
+        self._link_state.discard_input()
         return self._query(line, None if timeout is None else max(1, round(timeout * 1000)))
 
     def _query(self, line: str, timeout_ms: int | None) -> str:
@@ -125,7 +110,7 @@ class Link:
             >>> list(link.ask_block("TRACE?"))
             [21, 22, 24]
         """
-        self._discard_input()
+        self._link_state.discard_input()
         self.tell(line)
         end = self.receive_end.encode(self.encoding)
         header = b""
@@ -149,9 +134,9 @@ class Link:
         try:
             data = self.receive(int(length))
         except TimeoutError:
+            arrived = len(self._link_state.input_buffer)
             raise TimeoutError(
-                f"only {len(self._input_buffer)} of {int(length)} bytes arrived; increase the "
-                "device's timeout"
+                f"only {arrived} of {int(length)} bytes arrived; increase the device's timeout"
             ) from None
 
         try:
@@ -189,11 +174,13 @@ class Link:
 
     def _line(self, timeout_ms: int | None) -> str:
         end = self.receive_end.encode(self.encoding)
-        while (at := self._input_buffer.find(end)) < 0:
-            if self._has_message_ended and self._input_buffer:
+        buffer = self._link_state.input_buffer
+
+        while (at := buffer.find(end)) < 0:
+            if self._link_state.has_message_ended and buffer:
                 return self.receive().decode(self.encoding, "replace").strip()
-            if len(self._input_buffer) > LINE_BYTES_MAX:
-                self._input_buffer.clear()
+            if len(buffer) > LINE_BYTES_MAX:
+                buffer.clear()
                 raise OSError(
                     f"the instrument has sent {LINE_BYTES_MAX} bytes without {end!r}; check "
                     "link.receive_end"
@@ -211,19 +198,19 @@ class Link:
             >>> link.send(b"SL 180\n")
         """
         self._prepare_send(data)
-        afresh = self._is_input_stale
-        self._is_input_stale = False
-        self._is_first_send = False
-        self._send(self._gpib.write(data) if self._gpib else bytes(data), afresh=afresh)
+
+        afresh = self._link_state.begin_send()
+        gpib = self._link_state.gpib
+        self._send(gpib.write(data) if gpib else bytes(data), afresh=afresh)
 
     def _prepare_send(self, data: bytes) -> None:
         """Raises if the driver may not change the instrument now."""
         if isinstance(thread := threading.current_thread(), MethodThread):
             thread.before_send(data)
-        if self._may_hold_late_response:
+        if self._link_state.may_hold_late_response:
             self._fetch_late_responses()
         Link._before_send(data)
-        self._sends += 1
+        self._link_state.sends += 1
 
     def receive(self, count: int | None = None) -> bytes:
         r"""Returns received bytes.
@@ -237,11 +224,16 @@ class Link:
             >>> link.receive(5)
             b'21.0\n'
         """
-        while len(self._input_buffer) < (1 if count is None else count):
-            self._fill_buffer()
-        data = bytes(self._input_buffer[:count])
-        del self._input_buffer[:count]
+        self._wait_for_bytes(count, None)
+
+        buffer = self._link_state.input_buffer
+        data = bytes(buffer[:count])
+        del buffer[:count]
         return data
+
+    def _wait_for_bytes(self, count: int | None, timeout_ms: int | None) -> None:
+        while len(self._link_state.input_buffer) < (1 if count is None else count):
+            self._fill_buffer(timeout_ms)
 
     def pymeasure(self) -> Any:
         """Returns an adapter for PyMeasure instruments.
@@ -294,44 +286,40 @@ class Link:
         Examples:
             >>> link.close()
         """
-        self._input_buffer.clear()
-
-    def _discard_input(self) -> None:
-        """Discards the input that has arrived, and all input that arrives before the next send."""
-        self._input_buffer.clear()
-        self._is_input_stale = True
-
-    def _discard_late_responses(self) -> None:
-        """Like `_discard_input`, but also for the responses that still wait in the instrument."""
-        self._discard_input()
-        self._may_hold_late_response = self._holds_responses
+        self._link_state.input_buffer.clear()
 
     def _fetch_late_responses(self) -> None:
         """A device clear would be quicker, but it resets the outputs of some older instruments."""
-        self._may_hold_late_response = False
+        state = self._link_state
+        state.may_hold_late_response = False
+
         with contextlib.suppress(TimeoutError):
             for _ in range(HELD_RESPONSES_MAX):
-                if self._gpib:
-                    self._send(self._gpib.read(again=True), afresh=True)
+                if state.gpib:
+                    self._send(state.gpib.read(again=True), afresh=True)
                 self._receive_within(HELD_RESPONSE_MS)
-        self._failure = None
+        state.failure = None
 
-    def _use_gpib(self, address: str | None, timeout_ms: int) -> None:
-        if address is not None:
-            self._gpib = Prologix(int(address), timeout_ms)
-            self._holds_responses = True
+    def _count_available(self, timeout_ms: int) -> int:
+        """Returns the number of unread bytes, with those that arrive within the timeout."""
+        state = self._link_state
 
-    def _begin_request(self, *, is_first_send: bool, is_open: bool) -> None:
-        self._is_first_send = self._is_getter_or_setter = is_first_send
-        if self._gpib:
-            self._gpib.is_selected = False
-            self._gpib.is_configured &= not is_open
+        # A line without input has not failed.
+        failure = state.failure
+        with contextlib.suppress(TimeoutError):
+            state.input_buffer += self._receive_within(timeout_ms)
+            state.receipts += 1
+        state.failure = failure
+
+        return len(state.input_buffer)
 
     def _call_resource(self, method: str) -> Any:
         """Performs `clear`, `assert_trigger` or `read_stb`, which a stream of bytes lacks."""
-        if not self._gpib:
+        gpib = self._link_state.gpib
+        if not gpib:
             raise NotImplementedError
-        self._send(self._gpib.operation(method), afresh=True)
+
+        self._send(gpib.operation(method), afresh=True)
         if method != "read_stb":
             return None
 
@@ -339,55 +327,47 @@ class Link:
         response = b""
         while not response.endswith(b"\n"):
             response += self._receive()
-        self._receipts += 1
+        self._link_state.receipts += 1
         if not response.strip().isdigit():
             raise OSError(f"the adapter has sent {response[:60]!r} instead of a status byte")
         return int(response)
 
     def _clear_device(self) -> None:
         """Discards unread input, and sends a device clear if the interface has one."""
-        self._discard_input()
-        if self._holds_responses:
+        self._link_state.discard_input()
+        if self._link_state.holds_responses:
             self._prepare_send(b"device clear")
             self._call_resource("clear")
 
     def _visa_name(self) -> str:
         """Returns a VISA address with the instrument's interface."""
-        return GPIB_NAME.format(address=self._gpib.address) if self._gpib else SOCKET_NAME
+        gpib = self._link_state.gpib
+        return GPIB_NAME.format(address=gpib.address) if gpib else SOCKET_NAME
 
     def _marks_message_ends(self) -> bool:
         """Returns whether the end of a response is seen without a terminator."""
-        return self._holds_responses and not self._gpib
+        return self._link_state.holds_responses and not self._link_state.gpib
 
     def _apply_attribute(self, name: str, value: Any) -> None:
         """Applies a VISA attribute, such as `asrl_baud_rate`, if the connection has it."""
 
-    def _discard_input_of_earlier_methods(self) -> None:
-        """Prepares a send by a library. An extra line that stayed unread would give every later
-        query the previous query's response.
-
-        Input is kept within a method, because a library may send several queries before it reads
-        their responses.
-        """
-        if self._is_first_send:
-            self._discard_input()
-
     def _fill_buffer(self, timeout_ms: int | None = None) -> None:
-        if self._gpib and (request := self._gpib.read()):
+        state = self._link_state
+        if state.gpib and (request := state.gpib.read()):
             self._send(request, afresh=False)
 
         try:
-            self._input_buffer += (
-                self._receive() if timeout_ms is None else self._receive_within(timeout_ms)
-            )
-            self._receipts += 1
+            received = self._receive() if timeout_ms is None else self._receive_within(timeout_ms)
         except TimeoutError as error:
-            self._timeouts += 1
-            if not self._input_buffer:
+            state.timeouts += 1
+            if not state.input_buffer:
                 raise
             raise TimeoutError(
-                f"{error}: only {bytes(self._input_buffer[:60])!r} arrived; check link.receive_end"
+                f"{error}: only {bytes(state.input_buffer[:60])!r} arrived; check link.receive_end"
             ) from None
+
+        state.input_buffer += received
+        state.receipts += 1
 
     def _encoded(self, line: str) -> bytes:
         """Encodes a line. It may contain a user's setpoint text, so an invalid line raises
@@ -414,6 +394,11 @@ class Link:
             "there is no link: configure an address as the link, or set self.link in open(); "
             "__init__ cannot use it"
         )
+
+
+def state_of(link: Link) -> LinkState:
+    """Returns the state of a link, which is no part of the API."""
+    return link._link_state
 
 
 class SerialLink(Link):

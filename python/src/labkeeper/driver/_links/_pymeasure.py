@@ -5,7 +5,7 @@ from typing import Any
 
 from pymeasure.adapters import Adapter
 
-from ._link import Link
+from ._link import Link, state_of
 
 
 class LinkAdapter(Adapter):  # type: ignore[misc]
@@ -14,6 +14,7 @@ class LinkAdapter(Adapter):  # type: ignore[misc]
     def __init__(self, link: Link) -> None:
         super().__init__()
         self._link = link
+        self._link_state = state_of(link)
         # Some instruments use the PyVISA resource of their adapter directly. PyVISA refuses a
         # terminator that repeats its last character.
         self.connection: Any = None
@@ -22,7 +23,7 @@ class LinkAdapter(Adapter):  # type: ignore[misc]
         self._link_text_settings = self._text_settings()
 
     def flush_read_buffer(self) -> None:
-        self._link._discard_input()
+        self._link_state.discard_input()
 
     def _text_settings(self) -> tuple[str | None, ...]:
         names = ("write_termination", "read_termination", "encoding")
@@ -40,7 +41,7 @@ class LinkAdapter(Adapter):  # type: ignore[misc]
         if self._has_own_text_settings():
             self.connection.write(command)
             return
-        self._link._discard_input_of_earlier_methods()
+        self._link_state.discard_input_of_earlier_methods()
         self._link.tell(command.rstrip("\r\n"))
 
     def _read(self, **_: Any) -> str:
@@ -49,7 +50,7 @@ class LinkAdapter(Adapter):  # type: ignore[misc]
         return self._link._line(self._timeout_ms())
 
     def _write_bytes(self, content: bytes, **_: Any) -> None:
-        self._link._discard_input_of_earlier_methods()
+        self._link_state.discard_input_of_earlier_methods()
         self._link.send(content)
 
     def _read_bytes(self, count: int, break_on_termchar: bool = False, **_: Any) -> bytes:
@@ -73,6 +74,5 @@ class LinkAdapter(Adapter):  # type: ignore[misc]
 
     def _receive(self, count: int | None) -> bytes:
         """Like the link's `receive`, with the timeout of `connection`."""
-        while len(self._link._input_buffer) < (1 if count is None else count):
-            self._link._fill_buffer(self._timeout_ms())
+        self._link._wait_for_bytes(count, self._timeout_ms())
         return self._link.receive(count)

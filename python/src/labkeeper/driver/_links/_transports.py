@@ -76,13 +76,18 @@ class Transport(Link):
     ) -> None:
         super().__init__()
         self._address = address
-        self._timeout_ms = timeout_ms
         self._is_exclusive = is_exclusive
         self._retransmit_ms = retransmit_ms
         self._connection: Any = None
         self._cleanup = contextlib.ExitStack()
-        self._use_gpib(address.options.get("gpib"), timeout_ms)
+
+        self._link_state.timeout_ms = timeout_ms
+        self._link_state.use_gpib(address.options.get("gpib"))
         self._load_library()
+
+    @property
+    def _timeout_ms(self) -> int:
+        return self._link_state.timeout_ms
 
     def connect(self) -> None:
         self.disconnect()
@@ -110,7 +115,7 @@ class Transport(Link):
 
     def _receive_within(self, timeout_ms: int) -> bytes:
         # With a library's longer timeout, a silent instrument would count as a hung driver.
-        if self._is_getter_or_setter:
+        if self._link_state.is_getter_or_setter:
             timeout_ms = min(timeout_ms, self._timeout_ms)
 
         with self._connected():
@@ -127,7 +132,7 @@ class Transport(Link):
             with self._as_os_error():
                 yield
         except OSError as error:
-            self._failure = error
+            self._link_state.failure = error
             raise
 
     @contextlib.contextmanager
@@ -267,7 +272,7 @@ class SerialTransport(Transport):
         return port
 
     def _visa_name(self) -> str:
-        return super()._visa_name() if self._gpib else SERIAL_NAME
+        return super()._visa_name() if self._link_state.gpib else SERIAL_NAME
 
     def _apply_attribute(self, name: str, value: Any) -> None:
         if self._may_change_line(name):
@@ -324,7 +329,9 @@ class VisaTransport(Transport):
             )
 
         self._is_serial = isinstance(resource, pyvisa.resources.SerialInstrument)
-        self._holds_responses = not self._is_serial and resource.resource_class != "SOCKET"
+        self._link_state.holds_responses = (
+            not self._is_serial and resource.resource_class != "SOCKET"
+        )
         if self._is_serial:
             resource.baud_rate, resource.data_bits, parity, stop_bits, flow = self._line_settings()
             resource.parity = constants.Parity[{"N": "none", "E": "even", "O": "odd"}[parity]]
@@ -339,7 +346,7 @@ class VisaTransport(Transport):
             raise ConfigError(
                 f"{target} is not a serial port; remove baud, format and flow from the link"
             )
-        elif not self._holds_responses:
+        elif not self._link_state.holds_responses:
             resource.set_visa_attribute(
                 constants.ResourceAttribute.suppress_end_enabled, constants.VI_FALSE
             )
@@ -357,21 +364,21 @@ class VisaTransport(Transport):
 
     def _apply_attribute(self, name: str, value: Any) -> None:
         # The other attributes of a stream would change how its bytes are split.
-        if self._holds_responses or self._may_change_line(name):
+        if self._link_state.holds_responses or self._may_change_line(name):
             with self._connected():
                 attribute = self._pyvisa.constants.ResourceAttribute[name]
                 self._connection.set_visa_attribute(attribute, value)
 
     def _write(self, data: bytes, *, afresh: bool) -> None:
-        for _ in range(STALE_CHUNKS_MAX if afresh and not self._holds_responses else 0):
+        for _ in range(STALE_CHUNKS_MAX if afresh and not self._link_state.holds_responses else 0):
             if not self._read_available():
                 break
         self._connection.timeout = self._timeout_ms
         self._connection.write_raw(data)
 
     def _read(self, timeout_ms: int) -> bytes:
-        if self._holds_responses:
-            return self._read_up_to(self._bytes_wanted or CHUNK_BYTES, timeout_ms)
+        if self._link_state.holds_responses:
+            return self._read_up_to(self._link_state.bytes_wanted or CHUNK_BYTES, timeout_ms)
         return self._read_up_to(1, timeout_ms) + self._read_available()
 
     def _read_available(self) -> bytes:
@@ -394,7 +401,9 @@ class VisaTransport(Transport):
         resource.timeout = timeout_ms
         with resource.ignore_warning(self._more_to_read):
             data, status = resource.visalib.read(resource.session, count)
-        self._has_message_ended = self._holds_responses and status != self._more_to_read
+        self._link_state.has_message_ended = (
+            self._link_state.holds_responses and status != self._more_to_read
+        )
         return bytes(data)
 
 

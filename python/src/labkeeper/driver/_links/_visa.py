@@ -13,7 +13,8 @@ from pyvisa.highlevel import VisaLibraryBase
 from pyvisa.resources import MessageBasedResource, TCPIPSocket
 from pyvisa.typing import VISARMSession, VISASession
 
-from ._link import SOCKET_NAME, Link
+from ._link import SOCKET_NAME, Link, state_of
+from ._state import LinkState
 
 # PyVISA keeps one backend object for each path, so each resource gets a path of its own.
 _numbers = itertools.count(1)
@@ -25,6 +26,7 @@ class LinkLibrary(VisaLibraryBase):
     """
 
     link: Link
+    link_state: LinkState
     _read_timed_out = False
 
     @classmethod
@@ -32,6 +34,7 @@ class LinkLibrary(VisaLibraryBase):
         library = cls(f"labkeeper-{next(_numbers)}")
         assert isinstance(library, cls)
         library.link = link
+        library.link_state = state_of(link)
         return library
 
     def _init(self) -> None:
@@ -54,8 +57,8 @@ class LinkLibrary(VisaLibraryBase):
             # A library may ignore a timeout. The late response would then be returned for the next
             # query, and shift all later ones.
             self._read_timed_out = False
-            self.link._discard_input()
-        self.link._discard_input_of_earlier_methods()
+            self.link_state.discard_input()
+        self.link_state.discard_input_of_earlier_methods()
         try:
             self.link.send(data)
         except TimeoutError as error:
@@ -64,10 +67,10 @@ class LinkLibrary(VisaLibraryBase):
 
     def read(self, session: VISASession, count: int) -> tuple[bytes, StatusCode]:
         """Reads up to the termination character, or else `count` bytes."""
-        buffer = self.link._input_buffer
+        buffer = self.link_state.input_buffer
         end = self._end_character()
         while (at := -1 if end is None else buffer.find(end, 0, count)) < 0 and len(buffer) < count:
-            if buffer and self.link._has_message_ended:
+            if buffer and self.link_state.has_message_ended:
                 self._read_timed_out = False
                 return self.link.receive(), self.handle_return_value(session, StatusCode.success)
             try:
@@ -82,7 +85,7 @@ class LinkLibrary(VisaLibraryBase):
             if at < 0
             else StatusCode.success_termination_character_read
         )
-        if at < 0 and len(buffer) == count and self.link._has_message_ended:
+        if at < 0 and len(buffer) == count and self.link_state.has_message_ended:
             status = StatusCode.success
         return self.link.receive(count if at < 0 else at + 1), self.handle_return_value(
             session, status
@@ -107,7 +110,7 @@ class LinkLibrary(VisaLibraryBase):
         return StatusCode.success
 
     def flush(self, session: VISASession, mask: Any) -> StatusCode:
-        self.link._discard_input()
+        self.link_state.discard_input()
         return StatusCode.success
 
     def get_attribute(self, session: Any, attribute: Any) -> tuple[Any, StatusCode]:

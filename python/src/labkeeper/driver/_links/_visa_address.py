@@ -6,7 +6,6 @@ the address's interface. The resource here therefore has the link's interface an
 
 from __future__ import annotations
 
-import contextlib
 import warnings
 from typing import Any
 
@@ -59,7 +58,7 @@ class InterfaceLibrary(LinkLibrary):
             ResourceAttribute.resource_class: parsed.resource_class,
             ResourceAttribute.interface_type: InterfaceType(parsed.interface_type_const),
             # A user who increases the device's timeout expects reads to wait for it.
-            ResourceAttribute.timeout_value: max(DEFAULT_TIMEOUT_MS, self.link._timeout_ms),
+            ResourceAttribute.timeout_value: max(DEFAULT_TIMEOUT_MS, self.link_state.timeout_ms),
             ResourceAttribute.termchar: ord("\n"),
             ResourceAttribute.termchar_enabled: False,
             ResourceAttribute.asrl_end_in: SerialTermination.termination_char,
@@ -89,7 +88,7 @@ class InterfaceLibrary(LinkLibrary):
 
     def get_attribute(self, session: Any, attribute: Any) -> tuple[Any, StatusCode]:
         if attribute == ResourceAttribute.asrl_avalaible_number:
-            return self._count_available(), StatusCode.success
+            return self.link._count_available(AVAILABLE_MS), StatusCode.success
 
         default = getattr(AttributesByID.get(attribute), "default", NotAvailable)
         if attribute not in self._attributes and default not in (NotAvailable, "N/A"):
@@ -120,17 +119,8 @@ class InterfaceLibrary(LinkLibrary):
 
     def _fetch(self, count: int) -> None:
         # An old instrument may send a fixed number of bytes without marking the last one.
-        self.link._bytes_wanted = count
+        self.link_state.bytes_wanted = count
         try:
             super()._fetch(count)
         finally:
-            self.link._bytes_wanted = None
-
-    def _count_available(self) -> int:
-        # A line without input has not failed.
-        failure = self.link._failure
-        with contextlib.suppress(TimeoutError):
-            self.link._input_buffer += self.link._receive_within(AVAILABLE_MS)
-            self.link._receipts += 1
-        self.link._failure = failure
-        return len(self.link._input_buffer)
+            self.link_state.bytes_wanted = None

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from .._execution._port import ConfigError
 from .._links._address import LINK_HELP, check_installed, parse
-from .._links._link import Link
+from .._links._link import Link, state_of
 from .._links._transports import TRANSPORTS, SocketTransport, Transport
 from ..bench import OPEN_S
 from ._model import Unsupported
@@ -85,7 +85,7 @@ class StandIn(Link):
         if self._real:
             self._real.disconnect()
         self._real = None
-        self._has_message_ended = False
+        self._link_state.has_message_ended = False
 
     def as_address(self) -> VisaAddress:
         """Like `visa_address`. The class may still add to `socket_options` before it opens it."""
@@ -213,7 +213,7 @@ class StandIn(Link):
 
     def _clear_device(self) -> None:
         self.has_cleared = True
-        self._discard_input()
+        self._link_state.discard_input()
         if self._real:
             self._real._clear_device()
 
@@ -225,11 +225,11 @@ class StandIn(Link):
         self._count_message()
         self._sent.append(data.decode("latin-1").strip())
         if not self._real:
-            self._input_buffer.clear()
+            self._link_state.input_buffer.clear()
             return
 
         if afresh:
-            self._real._discard_input()
+            state_of(self._real).discard_input()
         self._real.send(data)
 
     def _receive(self) -> bytes:
@@ -248,9 +248,10 @@ class StandIn(Link):
         self._queries.add(last)
 
         if self._real:
-            self._real._bytes_wanted = self._bytes_wanted
+            real_state = state_of(self._real)
+            real_state.bytes_wanted = self._link_state.bytes_wanted
             self._real._fill_buffer(min(timeout_ms, round(OPEN_S * 1000)))
-            self._has_message_ended = self._real._has_message_ended
+            self._link_state.has_message_ended = real_state.has_message_ended
             return self._real.receive()
 
         if was_answered:
