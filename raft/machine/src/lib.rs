@@ -110,7 +110,7 @@ pub use ownership::timing::write_timing_problem;
 pub use reply::{ApplyResult, Effect, Rejection, Reply};
 pub use request::{ClientRequest, Operation, RequestOrigin};
 pub use site::SitePlan;
-pub use site::diff::diff;
+pub use site::diff::{diff, first_changed_key};
 pub use site::stopped_runs::StoppedRun;
 pub use site::versions::{BROWSER, SiteVersion, SiteVersions, key_of, site_at, undone_edits};
 pub use state::{

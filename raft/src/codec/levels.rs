@@ -13,7 +13,12 @@
 use super::CodecError;
 use bytes::Buf as _;
 use labkeeper_machine::FeatureLevel;
-use prost::encoding::{WireType, decode_key, decode_varint};
+use labkeeper_model::site::SiteSpec;
+use labkeeper_proto::v1;
+use prost::Message as _;
+use prost::encoding::{
+    DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint, skip_field,
+};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
@@ -52,6 +57,18 @@ pub fn required_level(command: &[u8]) -> Result<LevelRequirement, CodecError> {
     Ok(requirement)
 }
 
+/// Returns a configuration as a node reads it that knows no level above `level`. Such a node drops
+/// the newer fields.
+///
+/// # Errors
+/// Fails if the remaining fields are no configuration.
+pub fn site_as_read_at(site: &SiteSpec, level: FeatureLevel) -> Result<SiteSpec, CodecError> {
+    let bytes = v1::Site::from(site).encode_to_vec();
+    let known = SCHEMA.known_fields(SCHEMA.site, &bytes, level)?;
+
+    Ok(v1::Site::decode(known.as_slice())?.try_into()?)
+}
+
 static SCHEMA: LazyLock<Schema> = LazyLock::new(Schema::read);
 
 /// The stored records and enums, addressed by their index in `records`. Error codes are the values
@@ -59,6 +76,7 @@ static SCHEMA: LazyLock<Schema> = LazyLock::new(Schema::read);
 struct Schema {
     records: Vec<RecordSchema>,
     root: usize,
+    site: usize,
 }
 
 struct RecordSchema {
@@ -117,7 +135,43 @@ impl Schema {
         Self {
             records,
             root: indexes.get("CommandRecord").copied().unwrap_or_default(),
+            site: indexes.get("Site").copied().unwrap_or_default(),
         }
+    }
+
+    /// Encodes a record again, without the fields that are newer than `level`.
+    fn known_fields(
+        &self,
+        record: usize,
+        mut bytes: &[u8],
+        level: FeatureLevel,
+    ) -> Result<Vec<u8>, CodecError> {
+        let mut known = vec![];
+
+        while !bytes.is_empty() {
+            let (number, wire) = decode_key(&mut bytes)?;
+            let value_and_rest = bytes;
+            skip_field(wire, number, &mut bytes, DecodeContext::default())?;
+            let mut value = &value_and_rest[..value_and_rest.len() - bytes.len()];
+
+            let field = self.records[record].fields.get(&number);
+            let Some(field) = field.filter(|field| field.level <= level) else {
+                continue;
+            };
+
+            encode_key(number, wire, &mut known);
+            match field.type_index {
+                Some(inner) if wire == WireType::LengthDelimited => {
+                    // The length changes with the fields.
+                    decode_varint(&mut value)?;
+                    let fields = self.known_fields(inner, value, level)?;
+                    encode_varint(fields.len() as u64, &mut known);
+                    known.extend(fields);
+                }
+                _ => known.extend_from_slice(value),
+            }
+        }
+        Ok(known)
     }
 
     fn scan(

@@ -168,8 +168,9 @@ const WORKSPACE_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
             "labkeeper-model",
             "labkeeper-parquet",
             "labkeeper-proto",
+            "labkeeper-raft",
         ],
-        "the CLI is an ordinary client; the binary passes in the function that runs a node",
+        "the CLI is an ordinary client, and uses only the codec of consensus; the binary passes in the function that runs a node",
     ),
     (
         "labkeeper-field",

@@ -112,6 +112,14 @@ pub fn diff(old: &SiteSpec, new: &SiteSpec) -> Vec<String> {
     lines
 }
 
+/// Returns the key of the first line of [`diff`], such as `devices.chiller-1.poll`.
+pub fn first_changed_key(old: &SiteSpec, new: &SiteSpec) -> Option<String> {
+    let lines = diff(old, new);
+    let (_sign, change) = lines.first()?.split_once(' ')?;
+
+    change.split(':').next().map(str::to_owned)
+}
+
 /// Removes the values from a line about a webhook, its template, its headers or the watchdog's URL.
 /// They can contain secrets, and many users can read the audit log.
 pub(crate) fn redact_secrets(line: &mut String) {

@@ -1,187 +1,79 @@
 //! Adapts a site configuration to an older feature level. The module does no I/O.
 //!
 //! Imports and `driver wrap` do not know the site's level, so the keys that they generate are left
-//! out with a warning. Other keys of level 4 are refused here, because a node of an older version
-//! would drop them silently.
+//! out with a warning. Other keys above the level are refused, because a node of an older version
+//! would drop them silently. The levels of the stored fields decide that, so a new key needs no line
+//! here.
 
 use crate::error::CliError;
 use labkeeper_drivers::capabilities;
+use labkeeper_machine::{FeatureLevel, first_changed_key};
 use labkeeper_model::ErrorCode;
-use labkeeper_model::site::{DeviceSpec, DriverKind, SiteSpec, TagSpec};
+use labkeeper_model::site::{DeviceSpec, DriverKind, SiteSpec};
 use labkeeper_proto::v1;
+use labkeeper_raft::codec::levels::site_as_read_at;
 
-/// The lowest feature level that needs no adaptation.
-pub(super) const LEVEL_UNCHANGED: u32 = 4;
-
-/// The feature level of `safe_ramp`, `ramp_interval` and safe actions.
-const LEVEL_SAFE_OUTPUTS: u32 = 5;
-
-/// The feature level of an interlock's `delay`.
-const LEVEL_INTERLOCK_DELAY: u32 = 6;
-
-/// Refuses an interlock's `delay` below its level. A node of version 0.5 would drop it silently, and
-/// one bad reading would then trip the interlock.
+/// Removes the generated keys above `level`, and returns a warning for each change.
 ///
 /// # Errors
-/// Fails at the first such key.
-pub(super) fn check_interlock_delays(site: &SiteSpec, level: u32) -> Result<(), CliError> {
-    if level >= LEVEL_INTERLOCK_DELAY {
-        return Ok(());
+/// Fails if another key needs a higher level.
+pub(super) fn adapt(site: &mut SiteSpec, level: u32) -> Result<Vec<v1::SiteProblem>, CliError> {
+    let mut warnings = remove_declared_types(site, level);
+    warnings.extend(remove_positions(site, level));
+
+    if level < FeatureLevel::Four.number() {
+        warnings.extend(remove_generated_keys_of_level_4(site));
+        refuse_timeouts_of_methods(site)?;
     }
 
-    for (name, interlock) in &site.interlocks {
-        if !interlock.delay.is_zero() {
-            let message =
-                format!("interlocks.{name}.delay requires feature level {LEVEL_INTERLOCK_DELAY}");
-            return Err(CliError::failed(ErrorCode::LevelNeeded, message));
-        }
-    }
-    Ok(())
+    refuse_newer_keys(site, level)?;
+    Ok(warnings)
 }
 
-/// Refuses `attached_to` and `operates` below their level. A node of version 0.5 would drop them
-/// silently. Any node would then open the address, and a program would have other grants.
-///
-/// # Errors
-/// Fails at the first such key.
-pub(super) fn check_access_keys(site: &SiteSpec, level: u32) -> Result<(), CliError> {
-    const LEVEL: u32 = 6;
+/// Fails with the first key of the highest level above `level`.
+fn refuse_newer_keys(site: &SiteSpec, level: u32) -> Result<(), CliError> {
+    // Nodes before version 0.4 report no level, so they may have level 3.
+    let lowest = level.max(FeatureLevel::Three.number());
 
-    for (name, device) in &site.devices {
-        let has_operates = device
-            .python
-            .as_ref()
-            .is_some_and(|it| it.operates.is_some());
-        let keys = [
-            ("attached_to", !device.attached_to.is_empty()),
-            ("operates", has_operates),
-        ];
-        if let Some((key, _)) = keys.iter().find(|(_, is_set)| level < LEVEL && *is_set) {
-            let message = format!("devices.{name}.{key} requires feature level {LEVEL}");
-            return Err(CliError::failed(ErrorCode::LevelNeeded, message));
+    for &[below, needed] in FeatureLevel::ALL.array_windows().rev() {
+        if below.number() < lowest {
+            break;
         }
-    }
-    Ok(())
-}
 
-/// Refuses the notification keys of level 6 at a lower level. A node of version 0.5 would drop them
-/// silently, and would notify at other hours or in another format.
-///
-/// # Errors
-/// Fails at the first such key.
-pub(super) fn check_notification_keys(site: &SiteSpec, level: u32) -> Result<(), CliError> {
-    const LEVEL: u32 = 6;
-    if level >= LEVEL {
-        return Ok(());
-    }
-
-    let refuse = |key: &str| {
-        let message = format!("{key} requires feature level {LEVEL}");
-        Err(CliError::failed(ErrorCode::LevelNeeded, message))
-    };
-    if site.watchdog.is_some() {
-        return refuse("watchdog");
-    }
-
-    for (name, route) in &site.routes {
-        let keys = [
-            ("hours_zone", route.hours_zone.is_some()),
-            ("priorities", !route.priorities.is_empty()),
-            ("states", !route.states.is_empty()),
-            ("form", route.form),
-        ];
-        if let Some((key, _)) = keys.into_iter().find(|(_, is_given)| *is_given) {
-            return refuse(&format!("notify.{name}.{key}"));
-        }
-    }
-    Ok(())
-}
-
-/// Refuses the keys of level 5 at a lower level. A node of version 0.4 would drop them silently,
-/// and a trip would then ignore a declared rate.
-///
-/// # Errors
-/// Fails at the first such key.
-pub(super) fn check_level_5_keys(site: &SiteSpec, level: u32) -> Result<(), CliError> {
-    if level >= LEVEL_SAFE_OUTPUTS {
-        return Ok(());
-    }
-
-    for (name, device) in &site.devices {
-        if device
-            .alive
-            .as_ref()
-            .is_some_and(|alive| !alive.also.is_empty())
-        {
-            let message =
-                format!("alive.also of {name} requires feature level {LEVEL_SAFE_OUTPUTS}");
-            return Err(CliError::failed(ErrorCode::LevelNeeded, message));
-        }
-    }
-
-    for (path, _, tag) in site.tags() {
-        let key = if tag.safe_ramp.is_some() {
-            "safe_ramp"
-        } else if tag.ramp_interval.is_some() {
-            "ramp_interval"
-        } else if tag.safe_action_value().is_some() {
-            "action.safe"
-        } else if let Some((side, _)) = tag.range_bounds().next() {
-            side.key()
-        } else if let Some(key) = new_source_key(tag) {
-            key
-        } else {
-            continue;
+        let dropped = match [needed, below].map(|level| site_as_read_at(site, level)) {
+            [Ok(whole), Ok(remainder)] => first_changed_key(&whole, &remainder),
+            [Err(error), _] | [_, Err(error)] => Some(format!("the configuration ({error})")),
         };
-
-        let message = format!("{key} of {path} requires feature level {LEVEL_SAFE_OUTPUTS}");
-        return Err(CliError::failed(ErrorCode::LevelNeeded, message));
+        if let Some(key) = dropped {
+            return Err(level_needed(&key, needed));
+        }
     }
     Ok(())
 }
 
-/// Refuses the instrument keys of level 6 at a lower level. A node of version 0.5 would drop them silently,
-/// and read wrong values.
-///
-/// # Errors
-/// Fails at the first such key.
-pub(super) fn check_level_6_instrument_keys(site: &SiteSpec, level: u32) -> Result<(), CliError> {
-    const LEVEL: u32 = 6;
-    if level >= LEVEL {
-        return Ok(());
-    }
-
-    for (name, device) in &site.devices {
-        if !device.requirements.is_empty() {
-            let message = format!("devices.{name}.requirements requires feature level {LEVEL}");
-            return Err(CliError::failed(ErrorCode::LevelNeeded, message));
-        }
-    }
-
-    for (path, _, tag) in site.tags() {
-        let Some(line) = tag.source.line() else {
-            continue;
-        };
-
-        let keys = [
-            ("states", !line.states.is_empty()),
-            ("bit", line.bit.is_some()),
-            ("byte", line.is_byte),
-            ("matches", line.matches.is_some()),
-            ("instead", line.instead.is_some()),
-        ];
-        if let Some((key, _)) = keys.into_iter().find(|(_, is_given)| *is_given) {
-            let message = format!("{key} of {path} requires feature level {LEVEL}");
-            return Err(CliError::failed(ErrorCode::LevelNeeded, message));
+/// The key is older than level 4, but only Python actions could have it.
+fn refuse_timeouts_of_methods(site: &SiteSpec) -> Result<(), CliError> {
+    for (device_name, device) in &site.devices {
+        for (name, tag) in &device.tags {
+            let timeout = tag.action.as_ref().and_then(|action| action.timeout);
+            if timeout.is_some() && tag.source.variable().is_some() {
+                let key = format!("devices.{device_name}.tags.{name}.action.timeout");
+                return Err(level_needed(&key, FeatureLevel::Four));
+            }
         }
     }
     Ok(())
+}
+
+fn level_needed(key: &str, level: FeatureLevel) -> CliError {
+    let message = format!("{key} requires feature level {}", level.number());
+    CliError::failed(ErrorCode::LevelNeeded, message)
 }
 
 /// Removes the types that `driver tags` generates, which need level 5. Returns a warning for each
 /// changed device.
-pub(super) fn remove_declared_types(site: &mut SiteSpec, level: u32) -> Vec<v1::SiteProblem> {
-    if level >= LEVEL_SAFE_OUTPUTS {
+fn remove_declared_types(site: &mut SiteSpec, level: u32) -> Vec<v1::SiteProblem> {
+    if level >= FeatureLevel::Five.number() {
         return Vec::new();
     }
 
@@ -210,9 +102,8 @@ pub(super) fn remove_declared_types(site: &mut SiteSpec, level: u32) -> Vec<v1::
 
 /// Removes the key `position`, which needs level 6. Profiles and imports have it, and must keep
 /// working before the level is raised. Returns a warning for each changed device.
-pub(super) fn remove_positions(site: &mut SiteSpec, level: u32) -> Vec<v1::SiteProblem> {
-    const LEVEL_POSITION: u32 = 6;
-    if level >= LEVEL_POSITION {
+fn remove_positions(site: &mut SiteSpec, level: u32) -> Vec<v1::SiteProblem> {
+    if level >= FeatureLevel::Six.number() {
         return Vec::new();
     }
 
@@ -240,60 +131,8 @@ pub(super) fn remove_positions(site: &mut SiteSpec, level: u32) -> Vec<v1::SiteP
     warnings
 }
 
-/// Returns a key of level 5 that says how a tag is read or written. Without it, an older node would
-/// read a wrong value, or skip a check.
-fn new_source_key(tag: &TagSpec) -> Option<&'static str> {
-    if !tag.invalid_words.is_empty() {
-        return Some("a word in invalid");
-    }
-    if tag
-        .source
-        .mqtt()
-        .is_some_and(|source| !source.require.is_empty())
-    {
-        return Some("require");
-    }
-
-    let line = tag.source.line()?;
-    let keys = [
-        ("separator", line.separator.is_some()),
-        ("hex", line.hex.is_some() || line.writes_hex()),
-        ("response_decimals", line.response_decimals.is_some()),
-        ("require", line.require.is_some()),
-        ("then", line.then.is_some()),
-    ];
-    let (key, _) = keys.into_iter().find(|(_, is_given)| *is_given)?;
-    Some(key)
-}
-
-/// Removes the generated keys of level 4, and returns a warning for each changed device.
-///
-/// # Errors
-/// Fails if another key needs level 4.
-pub(super) fn adapt(site: &mut SiteSpec) -> Result<Vec<v1::SiteProblem>, CliError> {
-    if site.resume_unattended || site.resume_within != SiteSpec::RESUME_WITHIN_DEFAULT {
-        return Err(CliError::failed(
-            ErrorCode::LevelNeeded,
-            "site.resume_within and site.resume_unattended require feature level 4",
-        ));
-    }
-    if !site.browser_editing {
-        return Err(CliError::failed(
-            ErrorCode::LevelNeeded,
-            "site.browser_editing requires feature level 4",
-        ));
-    }
-    if let Some((name, _)) = site
-        .publish
-        .iter()
-        .find(|(_, publish)| publish.epics.as_ref().is_some_and(|epics| epics.ioc_types))
-    {
-        return Err(CliError::failed(
-            ErrorCode::LevelNeeded,
-            format!("publish.{name}.ioc_types requires feature level 4"),
-        ));
-    }
-
+/// Returns a warning for each change of a device.
+fn remove_generated_keys_of_level_4(site: &mut SiteSpec) -> Vec<v1::SiteProblem> {
     let mut warnings = Vec::new();
     for (name, device) in &mut site.devices {
         let changes = [
@@ -301,12 +140,6 @@ pub(super) fn adapt(site: &mut SiteSpec) -> Result<Vec<v1::SiteProblem>, CliErro
             remove_relative_tolerances(device),
             remove_needs_value(device),
         ];
-        if let Some(key) = remaining_key(device) {
-            return Err(CliError::failed(
-                ErrorCode::LevelNeeded,
-                format!("devices.{name}.{key} requires feature level 4"),
-            ));
-        }
 
         warnings.extend(changes.into_iter().flatten().map(|change| v1::SiteProblem {
             is_error: false,
@@ -315,8 +148,7 @@ pub(super) fn adapt(site: &mut SiteSpec) -> Result<Vec<v1::SiteProblem>, CliErro
             remedy: "run `labkeeper cluster level raise`, and apply the file again".into(),
         }));
     }
-
-    Ok(warnings)
+    warnings
 }
 
 /// Changes the variables of a server whose arrival can also be verified without `done`.
@@ -400,154 +232,6 @@ fn remove_needs_value(device: &mut DeviceSpec) -> Option<String> {
     })
 }
 
-/// Returns the first key of a device that needs level 4.
-fn remaining_key(device: &DeviceSpec) -> Option<String> {
-    let first = |keys: &[(&str, bool)]| {
-        keys.iter()
-            .find(|(_, is_set)| *is_set)
-            .map(|(key, _)| (*key).to_owned())
-    };
-    first(&[
-        ("alive", device.alive.is_some()),
-        ("setpoint_alarm", !device.setpoint_alarm),
-    ])
-    .or_else(|| {
-        device.tags.iter().find_map(|(name, tag)| {
-            let keys = [
-                ("stop", tag.stop.is_some()),
-                ("done", tag.done.is_some()),
-                (
-                    "bit",
-                    tag.source
-                        .variable()
-                        .is_some_and(|source| source.bit.is_some()),
-                ),
-                (
-                    "action.needs_value",
-                    tag.action.as_ref().is_some_and(|action| action.needs_value),
-                ),
-                (
-                    "action.timeout",
-                    tag.source.variable().is_some()
-                        && tag
-                            .action
-                            .as_ref()
-                            .is_some_and(|action| action.timeout.is_some()),
-                ),
-                ("max_age", tag.max_age.is_some()),
-                ("setpoint_alarm", !tag.setpoint_alarm),
-                ("measure_needs_operate", tag.measure_needs_operate),
-            ];
-            Some(format!("tags.{name}.{}", first(&keys)?))
-        })
-    })
-}
-
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use labkeeper_config::SiteFile;
-
-    #[test]
-    fn interlock_delay_needs_level_6() {
-        let with_delay = |seconds| {
-            let interlock = labkeeper_model::site::InterlockSpec {
-                delay: std::time::Duration::from_secs(seconds),
-                ..Default::default()
-            };
-            SiteSpec {
-                interlocks: [(labkeeper_model::Name::new("helium").unwrap(), interlock)].into(),
-                ..SiteSpec::default()
-            }
-        };
-
-        let error = check_interlock_delays(&with_delay(10), 5).unwrap_err();
-        assert!(error.to_string().contains("interlocks.helium.delay"));
-        assert!(check_interlock_delays(&with_delay(10), 6).is_ok());
-        assert!(check_interlock_delays(&with_delay(0), 5).is_ok());
-    }
-
-    #[test]
-    fn new_notification_keys_are_refused_below_level_6() {
-        let route = labkeeper_model::site::RouteSpec {
-            form: true,
-            ..Default::default()
-        };
-        let name = labkeeper_model::Name::new("sms").unwrap();
-
-        for site in [
-            SiteSpec {
-                routes: [(name, route)].into(),
-                ..SiteSpec::default()
-            },
-            SiteSpec {
-                watchdog: Some(Box::default()),
-                ..SiteSpec::default()
-            },
-        ] {
-            assert!(check_notification_keys(&site, 5).is_err());
-            assert!(check_notification_keys(&site, 6).is_ok());
-        }
-        assert!(check_notification_keys(&SiteSpec::default(), 5).is_ok());
-    }
-
-    fn site_with(alive: &str) -> SiteSpec {
-        let text = format!(
-            r#"[site]
-name = "Lab"
-[segments.hall]
-[devices.plc]
-segment = "hall"
-driver = "modbus-tcp"
-address = "127.0.0.1:502"
-alive = {alive}
-tags.running = {{ register = "coil:0", type = "bool" }}
-tags.ready = {{ register = "coil:1", type = "bool" }}
-"#
-        );
-        SiteFile::parse(&text, "site.toml").unwrap().site
-    }
-
-    #[test]
-    fn further_alive_tag_is_refused_below_level_5() {
-        let site = site_with(r#"{ tag = "running", also = { tag = "ready" } }"#);
-
-        let message = check_level_5_keys(&site, 4).unwrap_err().to_string();
-        assert!(
-            message.contains("alive.also of plc requires feature level 5"),
-            "{message}"
-        );
-        assert!(check_level_5_keys(&site, 5).is_ok());
-        assert!(check_level_5_keys(&site_with(r#""running""#), 4).is_ok());
-    }
-
-    #[test]
-    fn requirements_are_refused_below_level_6() {
-        let site = site_with(
-            "'running'\nrequirements = [{ tag = 'running', equals = true, applies_to = ['ready'] }]",
-        );
-
-        assert!(check_level_6_instrument_keys(&site, 5).is_err());
-        assert!(check_level_6_instrument_keys(&site, 6).is_ok());
-    }
-
-    #[test]
-    fn line_keys_of_level_6_are_refused_below_it() {
-        for key in [
-            "states = [{ words = ['A'], value = 1 }], type = 'u16'",
-            "bit = 1, type = 'bool'",
-            "byte = true, type = 'u16'",
-            "matches = 'OPL', type = 'bool'",
-            "instead = { ask = 'B', when = [{ ask = 'M', expect = 'P' }] }, type = 'u16'",
-        ] {
-            let text = format!(
-                "[site]\nname = 'Lab'\n[segments.a]\n[devices.d]\nsegment = 'a'\n\
-                driver = 'line'\naddress = 'd:1'\ntags.x = {{ ask = 'A', {key} }}"
-            );
-            let site = SiteFile::parse(&text, "site.toml").expect(key).site;
-
-            assert!(check_level_6_instrument_keys(&site, 5).is_err(), "{key}");
-            assert!(check_level_6_instrument_keys(&site, 6).is_ok(), "{key}");
-        }
-    }
-}
+#[path = "level_tests.rs"]
+mod tests;

@@ -387,17 +387,8 @@ async fn plan_for_level(
     site: &mut SiteSpec,
 ) -> Result<(v1::PlanSiteResponse, Vec<v1::SiteProblem>), CliError> {
     let mut plan = fetch_plan(args, site).await?;
-    level::check_level_6_instrument_keys(site, plan.level)?;
-    level::check_level_5_keys(site, plan.level)?;
-    level::check_notification_keys(site, plan.level)?;
-    level::check_interlock_delays(site, plan.level)?;
-    level::check_access_keys(site, plan.level)?;
 
-    let mut warnings = level::remove_declared_types(site, plan.level);
-    warnings.extend(level::remove_positions(site, plan.level));
-    if plan.level < level::LEVEL_UNCHANGED {
-        warnings.extend(level::adapt(site)?);
-    }
+    let warnings = level::adapt(site, plan.level)?;
     if !warnings.is_empty() {
         plan = fetch_plan(args, site).await?;
         plan.problems.extend_from_slice(&warnings);
