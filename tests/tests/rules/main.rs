@@ -6,4 +6,5 @@ mod driver_boundary;
 mod messages;
 mod reference;
 mod system_alarms;
+mod tag_keys;
 mod tidy;

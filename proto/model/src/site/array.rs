@@ -74,10 +74,11 @@ keys! {
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct ArraySpec in pub(super) ARRAY {
         /// The array tag of the same device that holds the x values.
-        pub x: Option<Name> => "x": name(),
+        pub x: Option<Name> => "x": name().suits(&[TagKind::Array]).python("str"),
         /// For a line instrument, the byte order of its binary block: `big` or `little`. Without
         /// it, the response is a comma-separated list.
-        pub block: Option<WordOrder> => "block": keyword(WordOrder::KEYWORDS).valid_for(DriverKind::is_line),
+        pub block: Option<WordOrder> => "block": keyword(WordOrder::KEYWORDS).valid_for(DriverKind::is_line)
+            .suits(&[TagKind::Array]),
         /// `None` lets a Python driver choose the type with each reading.
         pub element: Option<ElementType>,
     }

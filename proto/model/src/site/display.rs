@@ -85,25 +85,29 @@ keys! {
     pub(super) DISPLAY: TagDisplay = TagDisplay::default();
     /// The tag's scale in the web UI, such as `{ min = 1e-9, max = 1000, log = true }`. Default:
     /// from `limits` and the alarm limits
-    "display" => self: table(&DISPLAY_SCALE),
+    "display" => self: table(&DISPLAY_SCALE)
+        .suits(TagKind::QUANTITIES).python("Mapping[str, float | bool]"),
     /// The name that users see: one line of at most 64 bytes. Default: the tag's name in words
-    "title" => self.title: text(),
+    "title" => self.title: text().python("str"),
     /// The significant digits of a reading. With 4, a reading of 0.01249 K is shown in full.
     /// Numbers below 0.01 or from 1,000,000 have an exponent. Without this key, large numbers have
     /// one from 1e12. Default: at least 4
-    "digits" => self.digits: integer(1..=TagDisplay::DIGITS_MAX),
+    "digits" => self.digits: integer(1..=TagDisplay::DIGITS_MAX)
+        .suits(TagKind::QUANTITIES).python("int"),
     /// The decimal places of a reading, instead of `digits`.
-    "decimals" => self.decimals: integer(0..=TagDisplay::DIGITS_MAX),
+    "decimals" => self.decimals: integer(0..=TagDisplay::DIGITS_MAX)
+        .suits(TagKind::QUANTITIES).python("int"),
     /// The two [labels](tags.md#labels) of a `bool`, such as `{ false = "closed", true = "open" }`.
-    "labels" => self.bool_labels: bool_labels().when(|case| case.type_name == "bool"),
+    "labels" => self.bool_labels: bool_labels().when(|case| case.type_name == "bool")
+        .suits(TagKind::CODES),
 }
 
 keys! {
     DISPLAY_SCALE: TagDisplay = TagDisplay::default();
     /// The lower end of the scale, in the tag's unit. Default: automatic
-    "min" => self.min: number(),
+    "min" => self.min: number().in_tag_unit(),
     /// The upper end of the scale. Default: automatic
-    "max" => self.max: number(),
+    "max" => self.max: number().in_tag_unit(),
     /// Whether the scale is logarithmic. `min` and `max` must then be above 0.
     "log" => self.log: flag(),
 }

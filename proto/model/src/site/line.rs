@@ -26,50 +26,52 @@ keys! {
         /// The command, with [placeholders](instruments.md#placeholders). Default: required if
         /// writable
         pub write: Option<String>
-            => "write": custom(Format::Text, |it| it.write.clone().map_or(Setting::Absent, Setting::Text), LineSource::set_write),
+            => "write": custom(Format::Text, |it| it.write.clone().map_or(Setting::Absent, Setting::Text), LineSource::set_write)
+                .for_writing(),
         /// A query that is sent [before each write](instruments.md#checks-before-a-write), except
         /// of the safe value. If the response does not match, nothing is written.
-        pub require: Option<LineExchange> => "require": exchange(&PRECONDITION),
+        pub require: Option<LineExchange> => "require": exchange(&PRECONDITION).for_writing(),
         /// A [second command](instruments.md#writes-with-two-commands), which is sent after `write`
         /// was confirmed.
-        pub then: Option<String> => "then": text(),
+        pub then: Option<String> => "then": text().for_writing(),
         /// A pattern, as an alternative to `field`. Its first group is the value, as in
         /// `'A=(\S+)'`.
-        pub parse: Option<String> => "parse": text(),
+        pub parse: Option<String> => "parse": text().suits(TagKind::SCALARS),
         /// The pattern of the line that confirms a write of this tag. Default: the device's `reply`
-        pub reply: Option<String> => "reply": text(),
+        pub reply: Option<String> => "reply": text().for_writing(),
         /// A response from the instrument's manual. `site check` and `site apply` test `field`,
         /// `parse` and `type` against it.
         pub example: Option<String> => "example": text(),
         /// The field of the response, counted from 1. Default: the whole response
-        pub field: Option<u16> => "field": integer(1..=u16::MAX),
+        pub field: Option<u16> => "field": integer(1..=u16::MAX).suits(TagKind::SCALARS),
         /// The text between the fields, outside quotes. `" "` stands for any run of spaces and
         /// tabs. Default: a comma or a semicolon
         pub separator: Option<String> => "separator": text(),
         /// Whether the response is a [hexadecimal](instruments.md#hexadecimal-numbers) integer
         /// without a prefix. Default: `true` if `write` sends one
-        pub hex: Option<bool> => "hex": flag(),
+        pub hex: Option<bool> => "hex": flag().suits(TagKind::CODES),
         /// The decimals to which the instrument [rounds its
         /// response](instruments.md#rounded-responses). The rounded setpoint then verifies a write.
         /// Default: the response has all digits that were sent
-        pub response_decimals: Option<u8> => "response_decimals": integer(0..=RESPONSE_DECIMALS_MAX),
+        pub response_decimals: Option<u8> => "response_decimals": integer(0..=RESPONSE_DECIMALS_MAX)
+            .for_writing().suits(&[TagKind::Float]),
         /// A status field of the response, as in `{ field = 1, ok = "0" }`. Unless the pattern `ok`
         /// matches the whole field, the tag is `bad:no_value`.
-        pub status: Option<LineStatus> => "status": table(&STATUS),
+        pub status: Option<LineStatus> => "status": table(&STATUS).suits(TagKind::SCALARS),
         /// The [words that stand for each value](instruments.md#several-words-for-one-state), as in
         /// `[{ words = ["HOLD", "CLMP"], value = 0 }]`.
-        pub states: Vec<LineState> => "states": list(table(&STATE)),
+        pub states: Vec<LineState> => "states": list(table(&STATE)).suits(TagKind::NUMBERS),
         /// Reads one bit of an integer response into a `bool`, or into an integer with `labels`. 0
         /// is the lowest bit.
-        pub bit: Option<u32> => "bit": integer(0..=63_u32),
+        pub bit: Option<u32> => "bit": integer(0..=63_u32).suits(&[TagKind::Switch]),
         /// Whether the first byte of the response is the number itself, and not a character.
-        pub is_byte: bool => "byte": flag(),
+        pub is_byte: bool => "byte": flag().suits(TagKind::CODES),
         /// A pattern for a `bool`, which is true if the pattern occurs in the response. `field` and
         /// `parse` select the text first.
-        pub matches: Option<String> => "matches": text(),
+        pub matches: Option<String> => "matches": text().suits(&[TagKind::Switch]),
         /// [Another query](instruments.md#a-query-that-depends-on-a-mode) that replaces `ask` in one
         /// mode of the instrument.
-        pub instead: Option<LineAlternative> => "instead": table(&INSTEAD),
+        pub instead: Option<LineAlternative> => "instead": table(&INSTEAD).suits(TagKind::SCALARS),
         /// Whether `{label}` in `write` stands for the value. It is stored, so that a site with
         /// such a command requires feature level 3.
         pub writes_label: bool,

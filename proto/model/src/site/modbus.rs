@@ -191,20 +191,23 @@ keys! {
     /// The order of the bytes in each register. It also applies to strings.
     "byte_order" => self.byte_order: keyword(WordOrder::KEYWORDS),
     /// Selects one bit. Use either this key or a bit in `register`.
-    "bit": custom(Format::Integer(0..=63), |_| Setting::Absent, RegisterSource::set_bit),
+    "bit": custom(Format::Integer(0..=63), |_| Setting::Absent, RegisterSource::set_bit)
+        .suits(&[TagKind::Switch]),
     /// The type of the number from which the bits are taken. For a float, they are the bits of its
     /// integer value. Only the bits of a `u16` are writable. Default: `"u16"`
     "of": custom(Format::ValueType, RegisterSource::of_setting, RegisterSource::set_of),
     /// Writes bits by reading the register and writing it back, instead of with function 22.
-    "read_modify_write" => self.read_modify_write: flag(),
+    "read_modify_write" => self.read_modify_write: flag().for_writing(),
     /// Drops the spaces before and after a string when it is read. A string always ends at its
     /// first zero byte.
-    "trim" => self.trim: flag(),
+    "trim" => self.trim: flag().suits(&[TagKind::Text]),
     /// The encoding of a string.
-    "encoding" => self.is_latin1: keyword(&[(false, "utf-8"), (true, "latin-1")]),
+    "encoding" => self.is_latin1: keyword(&[(false, "utf-8"), (true, "latin-1")])
+        .suits(&[TagKind::Text]),
     /// Instead of a number: a table that names the register with the scale's exponent, as in
     /// `scale = { exponent = "holding:84" }`.
-    "scale" => self.exponent: table(&EXPONENT).when(|case| case.has_exponent),
+    "scale" => self.exponent: table(&EXPONENT).when(|case| case.has_exponent)
+        .suits(TagKind::QUANTITIES),
 }
 
 keys! {

@@ -22,12 +22,12 @@ keys! {
         /// the sensor's id.
         pub require: Vec<MqttField> => "require": one_or_more(|| table(&REQUIRE)),
         /// The topic to which commands are sent. Default: required if writable
-        pub publish: Option<String> => "publish": text(),
+        pub publish: Option<String> => "publish": text().for_writing(),
         /// The command. `{value}`, `{label}`, `{unit}` (the device's `unit_id`) and `{id}` are
         /// replaced. In JSON, a string is escaped. Default: `"{value}"`
-        pub payload: Option<String> => "payload": text(),
+        pub payload: Option<String> => "payload": text().for_writing(),
         /// The message in which the device repeats `{id}` to confirm a command.
-        pub reply: Option<MqttReply> => "reply": table(&REPLY),
+        pub reply: Option<MqttReply> => "reply": table(&REPLY).for_writing(),
     }
 }
 

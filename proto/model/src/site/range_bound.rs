@@ -58,7 +58,7 @@ keys! {
         /// The text of the tag's [`status` field](instruments.md) that reports this side.
         pub status: Option<String> => "status": text(),
         /// Makes the report a good reading of this value, in the tag's unit. Default: no reading
-        pub value: Option<f64> => "value": number(),
+        pub value: Option<f64> => "value": number().in_tag_unit(),
     }
 }
 

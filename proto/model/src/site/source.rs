@@ -153,7 +153,7 @@ keys! {
 keys! {
     PYTHON_TAG: bool = false;
     /// The driver pushes the values, and the tag is not polled.
-    "pushed" => self: flag(),
+    "pushed" => self: flag().python("bool"),
 }
 
 /// The keys of one variant of [`Source`].

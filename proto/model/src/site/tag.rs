@@ -44,9 +44,9 @@ keys! {
     #[derive(Clone, Copy, Debug, PartialEq)]
     pub struct Limits in RANGE {
         /// The lower bound.
-        pub min: f64 => "min": number().required("0.0"),
+        pub min: f64 => "min": number().required("0.0").in_tag_unit(),
         /// The upper bound.
-        pub max: f64 => "max": number().required("100.0"),
+        pub max: f64 => "max": number().required("100.0").in_tag_unit(),
     }
 }
 
@@ -58,14 +58,15 @@ keys! {
         /// A readable tag of the same device that shows the effect. It can be the tag itself.
         pub readback: Name = placeholder() => "readback": name().required("\"the tag that shows the effect\""),
         /// The largest absolute difference that counts as equal, in the tag's unit.
-        pub tolerance: f64 => "tolerance": number().not_negative().required("0.05"),
+        pub tolerance: f64 => "tolerance": number().not_negative().required("0.05").in_tag_unit(),
         /// How long to wait for the `readback` tag to match the written value. With `done`, the
         /// default is 1 h. More than 1 h needs `done`.
         pub timeout: Duration = TagSpec::VERIFY_TIMEOUT_DEFAULT
             => "timeout": duration().between(MILLISECOND, TagSpec::MOVE_TIMEOUT_MAX).always_written(),
         /// The tolerance as a fraction of the setpoint, for a tag that spans several decades. The
         /// larger of the two tolerances applies.
-        pub relative: f64 => "relative": number().not_negative().omitted_if_zero(),
+        pub relative: f64 => "relative": number().not_negative().omitted_if_zero()
+            .suits(TagKind::NUMBERS),
     }
 }
 
@@ -171,110 +172,132 @@ keys! {
         /// `array(E)`. A computed tag has `bool` or `f64`, which is its default.
         pub value_type: ValueType = ValueType::U16
             => "type": custom(Format::TagType, TagSpec::type_setting, TagSpec::set_type).required("\"f32\"")
-                .when(|case| !case.has_default_type),
+                .when(|case| !case.has_default_type).python("str"),
         /// The polling interval of this tag. With `false`, a read-only tag is [read only on
         /// request](../../guides/arrays.md#read-a-tag-only-on-request). Not allowed for MQTT.
         /// Default: the device's `poll`
         pub poll: Option<Duration>
-            => "poll": custom(Format::Poll, TagSpec::poll_setting, TagSpec::set_poll).between(POLL_MIN, INTERVAL_MAX),
+            => "poll": custom(Format::Poll, TagSpec::poll_setting, TagSpec::set_poll).between(POLL_MIN, INTERVAL_MAX)
+                .python("str | None"),
         /// Free text.
-        pub description: String => "description": text(),
+        pub description: String => "description": text().python("str"),
         /// `r` (read), `rw` (read and write) or `w` (write only, never polled).
-        pub access: Access => "access": keyword(Access::KEYWORDS),
+        pub access: Access => "access": keyword(Access::KEYWORDS).for_writing().python("str"),
         /// The engineering unit, such as `"degC"`.
-        pub unit: String => "unit": text(),
+        pub unit: String => "unit": text().suits(TagKind::QUANTITIES).python("str"),
         /// The factor in value = raw x scale + offset. It must not be 0. Modbus also accepts [a
         /// table](modbus.md#modbus-tags).
-        pub scale: f64 = 1.0 => "scale": number().when(|case| !case.has_exponent),
+        pub scale: f64 = 1.0 => "scale": number().when(|case| !case.has_exponent)
+            .suits(TagKind::QUANTITIES),
         /// The offset in value = raw x scale + offset.
-        pub offset: f64 => "offset": number(),
+        pub offset: f64 => "offset": number().suits(TagKind::QUANTITIES).in_tag_unit(),
         /// The smallest change that is sent to clients, in the tag's unit. It does not affect the
         /// history, interlocks, alarms or computed tags.
-        pub deadband: f64 => "deadband": number().not_negative(),
+        pub deadband: f64 => "deadband": number().not_negative()
+            .suits(TagKind::NUMBERS).in_tag_unit().python("float"),
         /// A setpoint outside this [range](tags.md#ranges) is refused, except the safe value.
         /// Default: the range of the type
-        pub limits: Option<Limits> => "limits": table(&RANGE),
+        pub limits: Option<Limits> => "limits": table(&RANGE)
+            .for_writing().suits(TagKind::NUMBERS).python("Range"),
         /// The [verification](tags.md#verification) of a write. Default: reads the tag itself back
-        pub verify: Option<Verify> => "verify": table(&VERIFY),
+        pub verify: Option<Verify> => "verify": table(&VERIFY)
+            .for_writing().python("Mapping[str, Any]"),
         /// The tag of the same device that shows [where the output really
         /// is](tags.md#position-of-an-output). It can be the tag itself. Default: the readback, if
         /// `verify.timeout` is at most 10 s
-        pub position: Option<Name> => "position": name(),
+        pub position: Option<Name> => "position": name()
+            .for_writing().suits(TagKind::NUMBERS).python("str"),
         /// The action of the same device that [stops a move](../../concepts/commands.md#stop). It
         /// is run with true or 1, and cannot have `select` or a `timeout`.
-        pub stop: Option<Name> => "stop": name(),
+        pub stop: Option<Name> => "stop": name().for_writing().python("str"),
         /// The tag of the same device that shows the [end of a move](tags.md#end-of-a-move).
-        pub done: Option<Done> => "done": motion::done(),
+        pub done: Option<Done> => "done": motion::done()
+            .for_writing().python("str | Mapping[str, Any]"),
         /// The [policy of a new owner](../../concepts/failover.md#takeover-policies). `adopt` keeps
         /// the device's value. `reassert` writes the setpoint again if the device differs. `safe`
         /// writes the safe value. `hold` blocks writes until an operator confirms.
-        pub takeover: Takeover => "takeover": keyword(Takeover::KEYWORDS),
+        pub takeover: Takeover => "takeover": keyword(Takeover::KEYWORDS)
+            .for_writing().python("str"),
         /// The harmless value. Interlocks, `takeover = "safe"` and `on_lease_loss = "safe"` write
         /// it.
-        pub safe: Option<Value> => "safe": value(),
+        pub safe: Option<Value> => "safe": value().for_writing().python("bool | int | float | str"),
         /// If true, the tag is [held after an unplanned
         /// takeover](../../concepts/fencing.md#dangerous-tags) when only the lease protects its
         /// device.
-        pub dangerous: bool => "dangerous": flag(),
+        pub dangerous: bool => "dangerous": flag().for_writing().python("bool"),
         /// If false, a [lost setpoint](../behaviour/commands.md#lost-setpoints) of this tag is
         /// shown, but raises no alarm.
-        pub setpoint_alarm: bool = true => "setpoint_alarm": flag(),
+        pub setpoint_alarm: bool = true => "setpoint_alarm": flag().for_writing().python("bool"),
         /// If true, [only operators can
         /// measure](../../concepts/reading.md#measurements-with-side-effects) this tag.
-        pub measure_needs_operate: bool => "measure_needs_operate": flag(),
+        pub measure_needs_operate: bool => "measure_needs_operate": flag().python("bool"),
         /// The tag's [alarms](alarms.md).
-        pub alarms: Vec<AlarmSpec> => "alarms": list(table(&alarm::ALARM)),
+        pub alarms: Vec<AlarmSpec> => "alarms": list(table(&alarm::ALARM))
+            .python("Sequence[Mapping[str, Any]]"),
         /// Makes the tag an [action](tags.md#actions).
-        pub action: Option<Box<ActionSpec>> => "action": action(),
+        pub action: Option<Box<ActionSpec>> => "action": action()
+            .for_writing().python("bool | Mapping[str, Any]"),
         /// Requires a [selection](../../concepts/commands.md#select-before-operate) before each
         /// command, except for the safe value. With `true`, a selection lasts 10 s. Keep it shorter
         /// than the device's own selection timeout.
-        pub select: Option<Duration> => "select": select().between(MILLISECOND, check::safeguards::SELECT_MAX),
+        pub select: Option<Duration> => "select": select().between(MILLISECOND, check::safeguards::SELECT_MAX)
+            .for_writing().python("bool | str"),
         /// Requires a [second user](../behaviour/commands.md#two-person-approval) to countersign
         /// the selection. It needs a `select` that is long enough, such as `"2m"`.
-        pub two_person: bool => "two_person": flag(),
+        pub two_person: bool => "two_person": flag().for_writing().python("bool"),
         /// The maximum rate at which a setpoint is [approached](../behaviour/commands.md#ramps),
         /// in units per second.
-        pub ramp_per_s: Option<f64> => "ramp": number().not_negative(),
+        pub ramp_per_s: Option<f64> => "ramp": number().not_negative()
+            .for_writing().suits(TagKind::NUMBERS).in_tag_unit_per_second().python("float"),
         /// The [rate of every move to the safe value](tags.md#rate-of-the-safe-value), in units per
         /// second. `"immediate"` writes it in one step.
-        pub safe_ramp: Option<SafeRamp> => "safe_ramp": ramp::safe_ramp(),
+        pub safe_ramp: Option<SafeRamp> => "safe_ramp": ramp::safe_ramp()
+            .for_writing().suits(TagKind::NUMBERS).in_tag_unit_per_second().python(r#"float | Literal["immediate"]"#),
         /// The interval between the [writes of a ramp](tags.md#writes-of-a-ramp). It never delays
         /// the safe value. Default: the device's `poll`, within 100 ms to 1 s
-        pub ramp_interval: Option<Duration> => "ramp_interval": duration().between(ramp::STEP_INTERVAL_MIN, INTERVAL_MAX),
+        pub ramp_interval: Option<Duration> => "ramp_interval": duration().between(ramp::STEP_INTERVAL_MIN, INTERVAL_MAX)
+            .for_writing().suits(TagKind::NUMBERS).python("str"),
         // `None` disables recording.
         /// `false` records nothing. A table sets `every` and `deadband`.
-        pub record: Option<Recording> = Some(Recording::default()) => "record": flag_or_table(&RECORD),
+        pub record: Option<Recording> = Some(Recording::default()) => "record": flag_or_table(&RECORD)
+            .python("bool | str | Mapping[str, Any]"),
         /// The tag's former names, latest first. The tag's history includes the earlier samples
         /// that were recorded under those names. [Presets and
         /// screens](../behaviour/presets.md#renamed-tags) follow the rename.
-        pub was: Vec<FormerName> => "was": list(former_name()),
+        pub was: Vec<FormerName> => "was": list(former_name())
+            .python("Sequence[str | Mapping[str, Any]]"),
         /// The [age](../../concepts/reading.md#detect-an-old-value) at which a value is
         /// `uncertain:stale`. Not allowed for arrays and computed tags. Default: the device's
         /// `max_age`
-        pub max_age: Option<Duration> => "max_age": duration().between(POLL_MIN, check::driver::AGE_MAX),
+        pub max_age: Option<Duration> => "max_age": duration().between(POLL_MIN, check::driver::AGE_MAX)
+            .suits(TagKind::SCALARS).python("str"),
         // If it is set, `value_type` is `ArraySpec::SUMMARY_TYPE`.
         pub array: Option<ArraySpec> => "..": group(&array::ARRAY).when(|case| case.type_name.starts_with("array")),
         /// [Labels](tags.md#labels) for the codes of an unscaled integer, such as
         /// `{ 0 = "off", 4 = "fault" }`.
-        pub labels: Labels => "labels": codes::labels().when(|case| case.type_name != "bool"),
+        pub labels: Labels => "labels": codes::labels().when(|case| case.type_name != "bool")
+            .suits(TagKind::CODES).python("Mapping[int, str] | Mapping[str, str]"),
         pub display: Sparse<TagDisplay> => "..": group(&display::DISPLAY),
         /// A reading outside this [range](tags.md#ranges) is `uncertain:out_of_range`. Default: all
         /// values
-        pub valid: Option<Limits> => "valid": table(&RANGE),
+        pub valid: Option<Limits> => "valid": table(&RANGE).suits(TagKind::NUMBERS).python("Range"),
         /// Raw numbers or [words](instruments.md#words-in-place-of-a-value) that mean
         /// `bad:no_value`, such as `[0x7FFF]` or `["OFF"]`. `true` stands for the minimum of a
         /// signed type, the maximum of an unsigned type, or NaN.
         pub invalid: NoValueCodes = NoValueCodes::Never
-            => "invalid": custom(Format::NoValueCodes, TagSpec::invalid_setting, TagSpec::set_invalid),
+            => "invalid": custom(Format::NoValueCodes, TagSpec::invalid_setting, TagSpec::set_invalid)
+                .suits(TagKind::SCALARS),
         /// How the instrument reports a quantity [above its
         /// range](tags.md#over-range-and-under-range).
-        pub over_range: Option<Box<RangeBound>> => "over_range": range_bound::bound(),
+        pub over_range: Option<Box<RangeBound>> => "over_range": range_bound::bound()
+            .suits(TagKind::NUMBERS),
         /// How the instrument reports a quantity below its range.
-        pub under_range: Option<Box<RangeBound>> => "under_range": range_bound::bound(),
+        pub under_range: Option<Box<RangeBound>> => "under_range": range_bound::bound()
+            .suits(TagKind::NUMBERS),
         /// If true, the tag's text must be a [duration](../behaviour/runs.md#durations), such as
         /// `"1h 30min"`. Only for a Python driver.
-        pub is_duration: bool => "duration": flag().drivers(|driver| driver == super::DriverKind::Python),
+        pub is_duration: bool => "duration": flag().drivers(|driver| driver == super::DriverKind::Python)
+            .suits(&[TagKind::Text]).python("bool"),
         /// Whether the tag is never polled, and is read only when a client measures it.
         pub on_request: bool,
         /// The words that the key `invalid` lists.

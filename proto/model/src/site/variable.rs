@@ -16,11 +16,13 @@ keys! {
         /// the method's object. Default: required
         pub node: Option<String> => "node": text().valid_for(|driver| driver == DriverKind::OpcUa),
         /// The node id of the method that an action calls.
-        pub method: Option<String> => "method": text().valid_for(|driver| driver == DriverKind::OpcUa),
+        pub method: Option<String> => "method": text().valid_for(|driver| driver == DriverKind::OpcUa)
+            .for_writing(),
         /// `"module:parameter"`. Default: required, unless there is a `command`
         pub parameter: Option<String> => "parameter": text().valid_for(|driver| driver == DriverKind::Secop),
         /// The `"module:command"` that an action runs.
-        pub command: Option<String> => "command": text().valid_for(|driver| driver == DriverKind::Secop),
+        pub command: Option<String> => "command": text().valid_for(|driver| driver == DriverKind::Secop)
+            .for_writing(),
         /// A JSON pointer into a tuple, struct or array, such as `"/0"`. The tag is read-only.
         pub json: Option<String> => "json": text().valid_for(|driver| driver == DriverKind::Secop),
         /// The element of an array, counted from 0. The tag is read-only.
@@ -28,9 +30,10 @@ keys! {
             => "index": integer(0..=u32::MAX).valid_for(|driver| matches!(driver, DriverKind::Epics | DriverKind::OpcUa)),
         /// One bit of a whole number, where 0 is the least significant. It applies after `index` or
         /// `json`. The tag is a read-only `bool`.
-        pub bit: Option<u32> => "bit": integer(0..=63_u32),
+        pub bit: Option<u32> => "bit": integer(0..=63_u32).suits(&[TagKind::Switch]),
         /// Adds the changes between two polls.
-        pub monitor: bool => "monitor": flag().valid_for(|driver| matches!(driver, DriverKind::Epics | DriverKind::OpcUa)),
+        pub monitor: bool => "monitor": flag().valid_for(|driver| matches!(driver, DriverKind::Epics | DriverKind::OpcUa))
+            .suits(TagKind::SCALARS),
     }
 }
 

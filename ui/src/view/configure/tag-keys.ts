@@ -4,20 +4,20 @@
 import { formatUnit } from '../../format/number';
 import { type Custom, isUnder, valueAt } from './keys';
 import { isTable, type Table } from './schema';
+import keyRules from './tag-key-rules.json';
 
-/** The keys that only a writable tag has. */
-const WRITE_KEYS = [
-  ...['access', 'limits', 'verify', 'safe', 'safe_ramp', 'ramp', 'ramp_interval', 'stop', 'done'],
-  ...['action', 'select', 'two_person', 'takeover', 'dangerous', 'setpoint_alarm', 'write'],
-  ...['then', 'reply', 'response_decimals', 'publish', 'payload', 'read_modify_write'],
-  ...['method', 'command', 'position'],
-];
-/** The keys whose numbers are in the tag's unit, and those in that unit per second. */
-const QUANTITY_KEYS = [
-  ...['offset', 'deadband', 'limits.min', 'limits.max', 'valid.min', 'valid.max'],
-  ...['display.min', 'display.max', 'verify.tolerance', 'over_range.value', 'under_range.value'],
-];
-const RATE_KEYS = ['ramp', 'safe_ramp'];
+/** What the declaration of a key says about its field. A rule also covers the keys of its table. */
+interface KeyRule {
+  key: string;
+  /** The drivers that have the key. The default is all of them. */
+  drivers?: string[];
+  isForWriting?: boolean;
+  /** The results of `kindOf` for which the key has a meaning. The default is all of them. */
+  suits?: string[];
+  unit?: string;
+}
+/** `make fix` generates the file from the keys in proto/model/src/site. */
+const KEY_RULES: readonly KeyRule[] = keyRules;
 
 const USUAL_UNITS = ['°C', 'K', 'V', 'A', 'W', 'Hz', 'mbar', 'bar', 'Pa', 'l/min', 'mm', 's', '%'];
 const TYPE_TEXTS: Record<string, string> = {
@@ -58,58 +58,61 @@ export function splitWriteKeys(driver: string, tag: Table): { kept: Table; remov
   };
 }
 
+function rulesOf(driver: string, name: string): KeyRule[] {
+  return KEY_RULES.filter(
+    ({ key, drivers }) => isUnder(name, key) && (drivers?.includes(driver) ?? true),
+  );
+}
+
 function isForWriting(driver: string, name: string): boolean {
-  // For MQTT, `require` is a field of the received messages.
-  if (name === 'require' || name.startsWith('require.')) return isLine(driver);
-  return WRITE_KEYS.some((key) => isUnder(name, key));
+  return rulesOf(driver, name).some((rule) => rule.isForWriting);
+}
+
+/** Returns the class of a type. A computed tag without a type is a float. */
+function kindOf(type: string): string {
+  if (type === 'bool') return 'Switch';
+  if (type.startsWith('array')) return 'Array';
+  if (type.startsWith('string')) return 'Text';
+  return /^([iu]|bcd)\d/.test(type) ? 'Integer' : 'Float';
 }
 
 /** Returns whether a key has a meaning for this tag. */
 export function appliesToTag(driver: string, tag: Table, name: string): boolean {
   if (isForWriting(driver, name) && !isWritable(tag)) return false;
 
-  const type = typeOf(tag);
-  const isArray = type.startsWith('array');
-  const isText = type.startsWith('string');
-  const isSwitch = type === 'bool';
-  const isNumber = !isArray && !isText && !isSwitch;
-  const isInteger = /^([iu]|bcd)\d/.test(type);
+  const kind = kindOf(typeOf(tag));
+  const suitsType = rulesOf(driver, name).every((rule) => rule.suits?.includes(kind) ?? true);
+  return suitsType && suitsOtherKeys(driver, tag, name);
+}
+
+/** Has the conditions that depend on more than the tag's type. */
+function suitsOtherKeys(driver: string, tag: Table, name: string): boolean {
   const isMeasured = driver !== 'computed';
   const register = String(tag['register'] ?? '');
   const hasBytes = !/^(coil|discrete):/.test(register);
   const hasBits = register.includes('.') || tag['bit'] !== undefined;
-  const hasReadback = tag['verify'] !== undefined;
-  const hasRange = isNumber && isMeasured && driver !== 'python';
+  const hasRange = isMeasured && driver !== 'python';
 
   const rules: [entries: string[], applies: boolean][] = [
-    [['unit', 'digits', 'decimals', 'display'], isNumber || isArray],
-    [['scale', 'offset'], (isNumber || isArray) && isMeasured],
-    [['deadband', 'valid', 'limits', 'ramp', 'ramp_interval', 'safe_ramp', 'position'], isNumber],
-    [['labels'], isSwitch || isInteger],
-    [['invalid'], isMeasured && !isArray],
-    [['max_age'], isMeasured && !isArray],
-    [['measure_needs_operate'], isMeasured],
+    [['scale', 'offset', 'invalid', 'max_age', 'measure_needs_operate'], isMeasured],
     [['poll'], driver !== 'mqtt'],
-    [['over_range.words', 'under_range.words'], hasRange && (isLine(driver) || driver === 'mqtt')],
+    [['over_range.words', 'under_range.words'], isLine(driver) || driver === 'mqtt'],
     [['over_range.status', 'under_range.status'], hasRange && tag['status'] !== undefined],
     [['over_range', 'under_range'], hasRange],
-    [['word_order'], /(32|64)$/.test(String(tag['of'] ?? type))],
-    [['byte_order'], hasBytes],
-    [['bit'], isSwitch && hasBytes],
+    [['word_order'], /(32|64)$/.test(String(tag['of'] ?? typeOf(tag)))],
+    [['byte_order', 'bit'], hasBytes],
     [['of', 'read_modify_write'], hasBits],
-    [['trim', 'encoding', 'duration'], isText],
-    [['hex', 'byte'], isInteger || isSwitch],
-    [['matches'], isSwitch],
-    [['response_decimals'], type.startsWith('f')],
-    [['states'], isNumber],
-    [['field', 'parse', 'status', 'instead', 'monitor'], !isArray],
-    [['x'], isArray],
-    [['block'], isArray && isLine(driver)],
-    [['verify.tolerance', 'verify.timeout'], hasReadback],
-    [['verify.relative'], hasReadback && isNumber],
+    [['block'], isLine(driver)],
+    [['verify.tolerance', 'verify.timeout', 'verify.relative'], tag['verify'] !== undefined],
   ];
   const rule = rules.find(([entries]) => entries.some((entry) => isUnder(name, entry)));
   return rule?.[1] ?? true;
+}
+
+/** Returns the fields of the keys whose numbers have a declared unit. */
+function fieldsWithUnit(declared: string, units: string[]): Record<string, Custom> {
+  const keys = KEY_RULES.filter((rule) => rule.unit === declared).map((rule) => rule.key);
+  return Object.fromEntries(keys.map((key) => [key, { units }]));
 }
 
 /** Returns the spellings of a unit that may follow a number. */
@@ -161,8 +164,8 @@ export function tagFields(
   const isRead = tag['access'] !== 'w';
 
   return {
-    ...Object.fromEntries(QUANTITY_KEYS.map((key) => [key, { units: spellingsOf(unit) }])),
-    ...Object.fromEntries(RATE_KEYS.map((key) => [key, { units: spellingsOf(unit || '1', '/s') }])),
+    ...fieldsWithUnit('OfTag', spellingsOf(unit)),
+    ...fieldsWithUnit('OfTagPerSecond', spellingsOf(unit || '1', '/s')),
     type: {
       options: typeOptions(driver, type),
       ...(driver === 'computed' && { placeholder: 'Number' }),

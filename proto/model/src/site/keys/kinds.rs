@@ -1,11 +1,11 @@
 //! The kinds of keys and their options, for use in `keys!` blocks. A kind is a [`Format`], with the
 //! conversions between its [`Setting`] and a Rust type.
 
-pub(crate) use super::{Format, Section, Setting, keys};
+pub(crate) use super::{Format, Section, Setting, TagKind, keys};
 pub(crate) use crate::site::check::{INTERVAL_MAX, POLL_MIN};
 pub(crate) use std::sync::LazyLock;
 
-use super::{Case, Key, Written};
+use super::{Case, FormRules, Key, Unit, Written};
 use crate::site::{DriverKind, Register, RegisterSource, SharedDefault, Sparse};
 use crate::{Name, TagPath, Value};
 use std::collections::BTreeMap;
@@ -80,6 +80,8 @@ impl<A> Declaration<A> {
             has_header: false,
             is_external: false,
             is_refused: false,
+            python_type: None,
+            form: FormRules::default(),
             drivers: |_| true,
             valid_for: |_| true,
             when: |_| true,
@@ -164,6 +166,35 @@ impl<A> Declaration<A> {
             key: Key { when, ..self.key },
             ..self
         }
+    }
+
+    /// Lets a Python driver declare a tag's key, as a keyword of this type.
+    pub(crate) fn python(mut self, python_type: &'static str) -> Self {
+        self.key.python_type = Some(python_type);
+        self
+    }
+
+    /// Shows a tag's key in the form only if the tag is writable.
+    pub(crate) fn for_writing(mut self) -> Self {
+        self.key.form.is_for_writing = true;
+        self
+    }
+
+    /// Shows a tag's key in the form only for these types.
+    pub(crate) fn suits(mut self, kinds: &'static [TagKind]) -> Self {
+        self.key.form.suits = kinds;
+        self
+    }
+
+    /// Lets the form accept the tag's unit after the number.
+    pub(crate) fn in_tag_unit(mut self) -> Self {
+        self.key.form.unit = Some(Unit::OfTag);
+        self
+    }
+
+    pub(crate) fn in_tag_unit_per_second(mut self) -> Self {
+        self.key.form.unit = Some(Unit::OfTagPerSecond);
+        self
     }
 
     pub(crate) fn always_written(self) -> Self {

@@ -15,7 +15,11 @@
 //! `DEVICE` is a [`Section`], which converts between the struct and one [`Setting`] for each key.
 //! The reader, the writer, the schema and the reference pages (`node/config`) and the diff
 //! (`raft/machine`) work on those settings. Keys are read in the declared order.
+//!
+//! The keywords of Python drivers and the rules of the web UI's form are generated from the keys of
+//! a tag. A key's feature level is that of its stored field (`raft/src/codec/levels`).
 
+mod form;
 pub(super) mod kinds;
 mod setting;
 
@@ -27,6 +31,7 @@ pub use super::notify::{MAIL, ROUTE, WATCHDOG};
 pub use super::sink::SINK;
 pub use super::tag::TAG;
 pub use super::{FILE, GROUP, SEGMENT, SITE};
+pub use form::{FormRules, TagKind, Unit};
 pub use setting::{Format, Setting};
 
 use super::DriverKind;
@@ -107,6 +112,9 @@ pub struct Key {
     pub is_external: bool,
     /// Whether the key is read only so that validation can explain why it is not allowed.
     pub is_refused: bool,
+    /// The type of a tag's key as a keyword of Python drivers, if they may declare it.
+    pub python_type: Option<&'static str>,
+    pub form: FormRules,
     drivers: fn(DriverKind) -> bool,
     valid_for: fn(DriverKind) -> bool,
     when: fn(&Case) -> bool,

@@ -19,47 +19,49 @@ class TagKeys(TypedDict, total=False):
     itself as the readback.
     """
 
-    type: str
-    title: str
-    description: str
-    digits: int
-    decimals: int
-    display: Mapping[str, float | bool]
-    access: str
-    unit: str
-    duration: bool
-    deadband: float
-    poll: str | None
-    max_age: str
     alive: bool | Mapping[str, bool | int | float | str]
     """Makes this tag the device's `alive` tag: True for a flag, or a condition such as
     `{"changes_within": "3s"}`.
     """
-    valid: Range
-    labels: Mapping[int, str] | Mapping[str, str]
-    alarms: Sequence[Mapping[str, Any]]
-    limits: Range
     tolerance: float
     relative_tolerance: float
+
+    # `make fix` generates the following keywords from the keys in proto/model/src/site.
+    pushed: bool
+    type: str
+    poll: str | None
+    description: str
+    access: str
+    unit: str
+    deadband: float
+    limits: Range
     verify: Mapping[str, Any]
+    position: str
     stop: str
     done: str | Mapping[str, Any]
-    position: str
-    ramp: float
-    ramp_interval: str
-    safe: bool | int | float | str
-    safe_ramp: float | Literal["immediate"]
     takeover: str
+    safe: bool | int | float | str
     dangerous: bool
     setpoint_alarm: bool
     measure_needs_operate: bool
+    alarms: Sequence[Mapping[str, Any]]
+    action: bool | Mapping[str, Any]
     select: bool | str
     two_person: bool
+    ramp: float
+    safe_ramp: float | Literal["immediate"]
+    ramp_interval: str
     record: bool | str | Mapping[str, Any]
     was: Sequence[str | Mapping[str, Any]]
-    pushed: bool
-    action: bool | Mapping[str, Any]
+    max_age: str
     x: str
+    labels: Mapping[int, str] | Mapping[str, str]
+    display: Mapping[str, float | bool]
+    title: str
+    digits: int
+    decimals: int
+    valid: Range
+    duration: bool
 
 
 class ActionKeys(TagKeys, total=False):
