@@ -3,6 +3,7 @@
 mod architecture;
 mod compilation;
 mod driver_boundary;
+mod limits;
 mod messages;
 mod reference;
 mod system_alarms;

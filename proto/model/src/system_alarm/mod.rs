@@ -56,8 +56,8 @@ pub struct Declaration {
     pub title: &'static str,
     /// The first steps for the person who gets the alarm, as plain text.
     pub remedy: &'static str,
-    /// When the alarm is raised, as Markdown for the reference page.
-    pub condition: &'static str,
+    /// The condition, and then further advice, as paragraphs of Markdown for the reference page.
+    pub comment: &'static str,
     pub options: Options,
 }
 

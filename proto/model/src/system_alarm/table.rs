@@ -1,9 +1,11 @@
 //! The declaration of every kind of system alarm.
 //!
-//! The comment of a kind is its condition on the reference page, which `make fix` writes. Its links
-//! start in `docs/reference`. Comments, titles and remedies are never stored, so they may be
-//! reworded. The other properties decide results of the state machine: after a release, a change
-//! needs a feature level, and `released.txt` pins them.
+//! `make fix` writes the reference page from this file. The first paragraph of a kind's comment is
+//! its condition, and further ones follow its remedy. Their links start in `docs/reference`.
+//!
+//! Comments, titles and remedies are never stored, so they may be reworded. The other properties
+//! decide results of the state machine: after a release, a change needs a feature level, and
+//! `released.txt` pins them.
 
 use super::{Declaration, Options, RaisedBy, Subject};
 use crate::site::Priority;
@@ -15,7 +17,7 @@ const START_DELAY: Duration = Duration::from_secs(5);
 
 macro_rules! system_alarms {
     ($(
-        $(#[doc = $condition:literal])+
+        $(#[doc = $line:literal])+
         $kind:ident {
             name: $name:literal,
             subject: $subject:ident $(($word:literal))?,
@@ -30,7 +32,7 @@ macro_rules! system_alarms {
         /// A kind of system alarm.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum SystemAlarm {
-            $($(#[doc = $condition])+ $kind,)*
+            $($(#[doc = $line])+ $kind,)*
         }
 
         impl SystemAlarm {
@@ -48,7 +50,7 @@ macro_rules! system_alarms {
                         level: $level,
                         title: $title,
                         remedy: $remedy,
-                        condition: concat!($($condition),+),
+                        comment: concat!($($line, "\n"),+),
                         options: Options {
                             $($option: $value,)*
                             ..Options::default()
@@ -65,6 +67,10 @@ system_alarms! {
 
     /// An output that an interlock or a takeover sets to its safe value is [not confirmed
     /// safe](behaviour/interlocks.md#outputs-that-are-not-safe).
+    ///
+    /// The text names each tag and the cause. The owner keeps
+    /// [trying](../concepts/interlocks.md#safe-values), unless the tag is held after a
+    /// [restore](../guides/backup.md#restore-a-backup).
     NotSafe {
         name: "not-safe",
         subject: Device,
@@ -78,6 +84,9 @@ system_alarms! {
 
     /// A [requirement](behaviour/reading.md#requirements) of the device is not met, such as a unit.
     /// The text names it, with its remedy.
+    ///
+    /// The affected tags are bad, and their writes are refused. If you do not need them, list them
+    /// and the required tag in the device's `without`.
     Requirement {
         name: "requirement",
         subject: Device,
@@ -90,6 +99,11 @@ system_alarms! {
 
     /// For five seconds, the segment's owner has been a node that [may not
     /// open](../guides/lab-areas.md) the device's address. The device is neither read nor written.
+    ///
+    /// If the instrument has moved, correct the device's `attached_to`.
+    ///
+    /// If the text says that the address also belongs to another device, the owner reaches two
+    /// areas that use it. Remove one of the segments from the node's `reach`, and restart the node.
     NotAttached {
         name: "not-attached",
         subject: Device,
@@ -102,6 +116,10 @@ system_alarms! {
     }
 
     /// The owner's lease is too short for the device's `effect`, so writes are refused.
+    ///
+    /// `effect` must not exceed `lease` minus two `renew` intervals. Otherwise writes to all
+    /// devices at that address are refused some or all of the time, **including safe values**. See
+    /// [Gate](../concepts/fencing.md#gate).
     NotWritable {
         name: "not-writable",
         subject: Device,
@@ -114,6 +132,18 @@ system_alarms! {
 
     /// Alarms of the device [cannot be evaluated](behaviour/alarms.md#bad-quality). The text
     /// names them, with the cause. It takes the highest of their priorities.
+    ///
+    /// If a tag has no value at times by design, give its alarm `suppress_when = "not good(TAG)"`.
+    /// If a gauge is normally under range, give that [bound a
+    /// `value`](site-toml/tags.md#over-range-and-under-range) instead, because `suppress_when`
+    /// would also suppress the alarm when the gauge is over range.
+    ///
+    /// If the text names an overload or a crash, all alarms of the segment are affected. Check the
+    /// owner's load, its log and `labkeeper tree`.
+    ///
+    /// If the text names missed changes, the link between two owners was down or too slow. An
+    /// interlock or an alarm may have missed a short event, so check the history of these tags. The
+    /// alarm clears after a minute.
     NotEvaluated {
         name: "not-evaluated",
         subject: Device,
@@ -128,6 +158,9 @@ system_alarms! {
     /// The device [has lost a verified setpoint](behaviour/commands.md#lost-setpoints). The text
     /// names the tags. The priority is medium for a tag with a safe value, a ramp or a measured
     /// `position`.
+    ///
+    /// `labkeeper why TAG` shows both values, and the cause if it is known. If such changes at the
+    /// device are normal, add `setpoint_alarm = false` to the tag or the device.
     SetpointLost {
         name: "setpoint-lost",
         subject: Device,
@@ -141,6 +174,9 @@ system_alarms! {
 
     /// The server refuses a monitor, or [pushed
     /// changes](behaviour/reading.md#changes-between-polls) were lost in the last minute.
+    ///
+    /// Interlocks and alarms miss those changes. In place of a refused monitor, remove `monitor`
+    /// and poll faster.
     NotSubscribed {
         name: "not-subscribed",
         subject: Device,
@@ -153,6 +189,8 @@ system_alarms! {
 
     /// An [integral](../guides/computed-tags.md#integrals) lacks a period, or has lost its history.
     /// Acknowledging accepts the total.
+    ///
+    /// The total then has good quality again.
     TotalIncomplete {
         name: "total-incomplete",
         subject: Device,
@@ -165,6 +203,10 @@ system_alarms! {
 
     /// The history has lost [fast changes](behaviour/history-recording.md#fast-changes) of the
     /// device in the last minute.
+    ///
+    /// You can also [record the signal as arrays](../guides/fast-signals.md). The alarm is also
+    /// raised [after a crash of the owner](behaviour/history-recording.md#changes-at-a-takeover),
+    /// if the values kept changing until then.
     SamplesLost {
         name: "samples-lost",
         subject: Device,
@@ -181,6 +223,8 @@ system_alarms! {
     /// The node's clock differs from most others by 100 ms more than the round trips can explain.
     /// Also raised when every log entry for ten seconds shows a difference of a second. On a quiet
     /// site with a long `renew`, that takes longer.
+    ///
+    /// Control is not affected. See [Time and clocks](../concepts/time.md).
     Clock {
         name: "clock",
         subject: Node,
@@ -191,8 +235,14 @@ system_alarms! {
         remedy: "Give all nodes the same time service.",
     }
 
-    /// The node's disk is [nearly full](behaviour/system-alarm-remedies.md#systemdisk), or a history
-    /// file on it is damaged.
+    /// At least 95 % of the node's disk is in use, or the node has set a [damaged history
+    /// file](../guides/history-retention.md#verify-the-history) aside within the last hour.
+    ///
+    /// Free some space before [the disk is full](../guides/troubleshoot.md#the-disk-is-full).
+    ///
+    /// After a damaged file, check the disk with `dmesg` and `smartctl`, and run
+    /// `labkeeper history verify`. If the disk failed only briefly and no other node has the file,
+    /// stop the node, remove `.damaged` from the file's name, and start it again.
     Disk {
         name: "disk",
         subject: Node,
@@ -205,6 +255,13 @@ system_alarms! {
 
     /// The nodes have [different states](behaviour/failover.md#state-divergence) for the same
     /// log, and no state has a majority.
+    ///
+    /// Labkeeper does not choose between the states.
+    ///
+    /// 1. Save the output of `labkeeper support` on each node.
+    /// 2. Compare the [backups](../guides/backup.md#create-a-backup) with `labkeeper backup show`.
+    /// 3. [Rejoin](../guides/replace-node.md#rejoin-a-node) the nodes whose state is wrong, or
+    ///    [restore](../guides/backup.md#restore-a-backup) a correct backup.
     States {
         name: "states",
         subject: Node,
@@ -218,6 +275,19 @@ system_alarms! {
     /// The node records no history, because the disk is missing, [nearly
     /// full](../guides/troubleshoot.md#the-disk-is-full), fails or hangs. It is also raised if the
     /// node cannot store its history files or the rows of runs.
+    ///
+    /// Recording resumes by itself. Under systemd, the unit must [allow the
+    /// directory](../guides/disks.md). The text has the error, such as a folder that belongs to
+    /// another user. A more serious failure raises the alarm again.
+    ///
+    /// | Failure | Effect until it is repaired |
+    /// |---|---|
+    /// | For 10 s, a file in `samples` or `hours` cannot be opened, written or deleted | No file expires. Samples that cannot be written stay in the history journal and in memory |
+    /// | `runs` cannot be opened, or a write to it has failed within the last minute | The node stores no rows of runs, and no copies of them |
+    ///
+    /// A node remembers where its history's disk was mounted, and starts no new history on the
+    /// empty mount point. If you have removed that disk permanently, change `dir` under
+    /// `[history]`, or delete `data_dir/history-mount`.
     NotRecorded {
         name: "not-recorded",
         subject: Node,
@@ -230,6 +300,8 @@ system_alarms! {
 
     /// The history is near its disk limit, and does not yet cover its [retention
     /// period](../concepts/history.md#retention).
+    ///
+    /// You can also record fewer samples. Otherwise the oldest days are deleted early.
     HistoryRoom {
         name: "history-room",
         subject: Node,
@@ -242,6 +314,9 @@ system_alarms! {
 
     /// The node cannot [publish its tags](../guides/mqtt.md#publish-tags) to an MQTT broker, or
     /// cannot [serve them over EPICS](../guides/epics-server.md#configure-a-site).
+    ///
+    /// Control is not affected. If the last part of the name would exceed 64 characters, the
+    /// publishers share `system/not-published/NODE`.
     NotPublished {
         name: "not-published",
         subject: Publisher,
@@ -255,6 +330,8 @@ system_alarms! {
     /// The node's [backup](../guides/backup.md#configure-automatic-backups) is overdue, its backup
     /// disk hangs, or its [history cannot be
     /// copied](../guides/history-backup.md#configure-automatic-copies).
+    ///
+    /// The text names the directory. Under systemd, see [disks and shares](../guides/disks.md).
     Backup {
         name: "backup",
         subject: Node,
@@ -265,7 +342,11 @@ system_alarms! {
         remedy: "Check that the backup directory is writable and has free space.",
     }
 
-    /// The node's disk is too slow for the lease.
+    /// For a whole minute, more than 1 % of the node's disk syncs took longer than [the lease's
+    /// margin](behaviour/failover.md#timing).
+    ///
+    /// If the node is the leader, it transfers leadership to a voter without this alarm that has
+    /// been healthy for 10 s.
     SlowDisk {
         name: "slow-disk",
         subject: Node,
@@ -278,6 +359,9 @@ system_alarms! {
 
     /// Within the last minute, the node met [a restored copy of this site, or the site that this
     /// one replaced](behaviour/backups.md#when-a-restored-site-meets-the-original).
+    ///
+    /// Switch off the machine at the address in the text, or
+    /// [rejoin](../guides/replace-node.md#rejoin-a-node) it.
     OtherSite {
         name: "other-site",
         subject: Node,
@@ -289,6 +373,10 @@ system_alarms! {
     }
 
     /// Within the last minute, a port reached its connection limit, or no file descriptor was free.
+    ///
+    /// The text names the port and a client's address. `ss -tn 'sport = :7680'` lists a port's
+    /// connections. To raise the [limit](behaviour/security.md#connection-limits), set
+    /// `LimitNOFILE` in the systemd unit, or `ulimit -Hn` in a shell, and restart the node.
     Connections {
         name: "connections",
         subject: Node,
@@ -301,6 +389,8 @@ system_alarms! {
 
     /// The node's [own TLS certificate](../guides/secure.md#use-your-own-tls-certificate) has
     /// expired, or expires soon.
+    ///
+    /// The node loads them without a restart.
     Certificate {
         name: "certificate",
         subject: Node,
@@ -312,6 +402,9 @@ system_alarms! {
     }
 
     /// The node's [copy](../concepts/history.md#copies) of the history is behind.
+    ///
+    /// Recent samples may exist only at their owner. The node can also [keep fewer
+    /// segments](../guides/history-retention.md#keep-the-history-on-fewer-nodes).
     HistoryLag {
         name: "history-lag",
         subject: Node,
@@ -323,6 +416,8 @@ system_alarms! {
     }
 
     /// A segment's history has had too few [copies](../concepts/history.md#copies) for a minute.
+    ///
+    /// The text names the segment with the fewest copies.
     HistoryCopies {
         name: "history-copies",
         subject: Node,
@@ -335,6 +430,8 @@ system_alarms! {
 
     /// For ten seconds, the node has received the samples of another node only through a third one.
     /// The text names both.
+    ///
+    /// Interlocks, alarms and commands keep working. Fresh reads and arrays across that link fail.
     Link {
         name: "link",
         subject: Node,
@@ -347,6 +444,10 @@ system_alarms! {
 
     /// Within the last hour, the node could not read its snapshot file, and has rewritten it from
     /// memory.
+    ///
+    /// Use `dmesg` and `smartctl`. Control continues. A node checks the file every ten minutes,
+    /// when another node needs it, and at an orderly stop. Damage that it finds at a stop is only
+    /// logged.
     SnapshotDamaged {
         name: "snapshot-damaged",
         subject: Node,
@@ -359,6 +460,9 @@ system_alarms! {
 
     /// The look-up of a node's or device's host name is slow, or a known name fails. The text gives
     /// the name.
+    ///
+    /// Run `getent hosts NAME` on that host, and check each name server in `/etc/resolv.conf`.
+    /// Meanwhile, the node uses the last known address.
     NameLookup {
         name: "name-lookup",
         subject: Node,
@@ -370,6 +474,8 @@ system_alarms! {
     }
 
     /// The node's [log output is blocked](behaviour/failover.md#host-services-that-hang).
+    ///
+    /// Control continues, but log lines are dropped once 4 MiB are waiting.
     LogOutput {
         name: "log-output",
         subject: Node,
@@ -382,6 +488,9 @@ system_alarms! {
 
     /// The node cannot write its [audit archive](../guides/audit-archive.md), or the archive has
     /// had a gap for 30 s.
+    ///
+    /// The entries wait in memory meanwhile. If the text names missing entries, [repair the
+    /// gap](../guides/audit-archive.md#repair-a-gap).
     AuditArchive {
         name: "audit-archive",
         subject: Node,
@@ -395,6 +504,8 @@ system_alarms! {
 
     /// The audit archive is [near its disk
     /// budget](../guides/audit-archive.md#set-the-retention-and-the-budget).
+    ///
+    /// When the archive exceeds the budget, its oldest entries are deleted.
     AuditBudget {
         name: "audit-budget",
         subject: Node,
@@ -409,6 +520,9 @@ system_alarms! {
 
     /// Most clocks differ from the [site's time](../concepts/time.md) after a jump. No individual
     /// clock is reported meanwhile.
+    ///
+    /// If the clocks are right, [correct the site's
+    /// time](../concepts/time.md#correct-the-sites-time).
     ClockJump {
         name: "clock-jump",
         subject: Fixed("site"),
@@ -421,6 +535,11 @@ system_alarms! {
     }
 
     /// The node was shut down, and has stayed off for five minutes.
+    ///
+    /// **A site of three nodes now stops at the next failure, and then cannot send a
+    /// notification.** `labkeeper cluster status` shows how many voters can still fail. During a
+    /// longer repair, acknowledge or shelve the alarm. See also [Replace a
+    /// node](../guides/replace-node.md).
     NodeOff {
         name: "node-off",
         subject: Node,
@@ -434,6 +553,23 @@ system_alarms! {
 
     /// The node runs but [cannot work](behaviour/failover.md#stalled-nodes), for example because
     /// of a firewall or a hung disk. The text names the cause.
+    ///
+    /// | The alarm says that the node | Usual cause | Action |
+    /// |---|---|---|
+    /// | [lacks processor time](behaviour/failover.md#lack-of-processor-time) | Other load, a CPU quota, swapping, or a virtual machine that pauses | Move the load, or use the [timing preset for shared hosts](../concepts/failover.md#timing-preset-for-shared-and-virtual-hosts) |
+    /// | accepts no connection, or receives no log entries | An inbound firewall, or a wrong `[advertise]` address | Open its gRPC port to the other nodes |
+    /// | cannot open a connection | An outbound firewall, or a wrong route | Allow its connections to the other nodes' gRPC ports |
+    /// | cannot store the log | Its disk or file system hangs | Read `dmesg`. Repair the disk, or [replace the node](../guides/replace-node.md#replace-a-machine-or-its-disk) |
+    /// | cannot apply committed log entries | The process hangs | Save the output of `labkeeper support`, and restart the node |
+    /// | has a disk that is too slow for its lease | Three writes in a row each took a quarter of the lease | Find the other load on the disk, or use a faster disk or a longer `lease` |
+    /// | has an unstable connection | Three interruptions of its link within 10 s | Check its cable and its switch port |
+    /// | keeps losing its lease | Two outages within 10 s, from a flapping link or a crash loop | Check its cable, its switch port and its log |
+    /// | has run out of file descriptors | A low limit, or a leak | Raise `LimitNOFILE`, and restart the node |
+    /// | has stopped restarting the failed tasks of a segment | A bug | Read `labkeeper tree` and the log |
+    ///
+    /// With the last five causes, the alarm clears 10 s after the fault was last seen. You can send
+    /// `labkeeper cluster drain NODE` to the stalled node itself, as long as that node can call the
+    /// leader.
     NodeStalled {
         name: "node-stalled",
         subject: Node,
@@ -447,6 +583,11 @@ system_alarms! {
 
     /// No node has controlled the segment for five seconds. The text names the cause.
     /// It is critical if a tag of the segment has a critical alarm.
+    ///
+    /// If the owner cannot read any of the segment's devices, check the device network.
+    ///
+    /// After three outages in a minute, the alarm is marked as chattering. It then stays active for
+    /// two minutes after control has returned, or until it is acknowledged.
     NotControlled {
         name: "not-controlled",
         subject: Segment,
@@ -460,6 +601,10 @@ system_alarms! {
 
     /// A [history sink](../guides/history-sinks.md#monitor-a-sink) fails or lags. The text names
     /// the cause.
+    ///
+    /// `labkeeper history status` shows the progress. Control and recording are not affected. The
+    /// sink retries at least once a minute, and the alarm clears when it has caught up. A new sink
+    /// that receives a long history can raise the alarm without a fault.
     Sink {
         name: "sink",
         subject: Sink,
@@ -473,6 +618,8 @@ system_alarms! {
 
     /// The leader's calls of the [outside
     /// watchdog](behaviour/notifications.md#outside-watchdog) fail. The text names the cause.
+    ///
+    /// Also check the leader's proxy. The alarm clears at the next successful call.
     WatchdogFailed {
         name: "watchdog-failed",
         subject: Fixed("site"),
@@ -485,6 +632,8 @@ system_alarms! {
 
     /// A route has [hours in the site's time zone](behaviour/notifications.md#time-zones), and the
     /// leader's time zone database lacks that zone.
+    ///
+    /// Until a leader has found the zone, the route is always active.
     TimeZone {
         name: "time-zone",
         subject: Fixed("site"),
@@ -496,8 +645,11 @@ system_alarms! {
             restart the nodes.",
     }
 
-    /// The node's vote [goes to another node](behaviour/failover.md#replacement-of-a-dead-voter),
-    /// which the text names.
+    /// The node was unreachable or far behind for too long. Its vote [goes to another
+    /// node](behaviour/failover.md#replacement-of-a-dead-voter), which the text names.
+    ///
+    /// If the new voter is unsuitable, [choose the
+    /// voters](../guides/replace-node.md#choose-the-voters).
     VoterReplaced {
         name: "voter-replaced",
         subject: Node,
@@ -512,6 +664,12 @@ system_alarms! {
     // The state machine raises these.
 
     /// The node's lease expired without a renewal. A planned stop does not raise this alarm.
+    ///
+    /// Other nodes that reach its segments have taken them over. If it will not return, [replace
+    /// it](../guides/replace-node.md#replace-a-machine-or-its-disk).
+    ///
+    /// After a flapping link, the alarm stays active for two minutes although the node is back.
+    /// `labkeeper cluster status` shows the current state.
     NodeLost {
         name: "node-lost",
         subject: Node,
@@ -524,6 +682,8 @@ system_alarms! {
 
     /// For five seconds, no node has been able to own the segment. "Keeper" means owner.
     /// It is critical if a tag of the segment has a critical alarm.
+    ///
+    /// That node must also have the segment's Python drivers.
     NoOwner {
         name: "no-keeper",
         subject: Segment,
@@ -551,6 +711,14 @@ system_alarms! {
     /// For five seconds, several nodes have reached the segment, but at most one has had its
     /// [Python drivers](../guides/python-drivers.md#install-a-driver-on-every-node), or no standby
     /// has had a [path to its devices](behaviour/failover.md#path-checks).
+    ///
+    /// If the text says that nodes reach too few devices, check their cables, routes, firewalls and
+    /// `[field] source`. The alarm ends a few seconds after the repair. A node that has failed a
+    /// [trial](behaviour/failover.md#trials) also needs `labkeeper restart`.
+    ///
+    /// Otherwise, run `labkeeper driver deploy`, or run `driver install` on the nodes that the text
+    /// names. If only one machine can control the segment, remove the segment from the `reach` of
+    /// the others.
     NoFailover {
         name: "no-failover",
         subject: Segment,
@@ -565,6 +733,12 @@ system_alarms! {
     /// Nothing could be committed for more than five seconds. During the outage, each node without
     /// a quorum shows the alarm locally. It is recorded and sent afterwards, with its start and
     /// end.
+    ///
+    /// No device is controlled without a quorum. If the nodes are permanently lost, [recover from
+    /// quorum loss](../guides/quorum-loss.md).
+    ///
+    /// The local alarm lists the segments. It also appears if a `system/not-controlled` alarm is
+    /// due, and has not been committed within a second.
     NoQuorum {
         name: "no-quorum",
         subject: Fixed("site"),
@@ -575,8 +749,12 @@ system_alarms! {
         remedy: "Start the missing nodes, or repair the network. Then check the devices.",
     }
 
-    /// The device's driver failed too often, so its owner [restarts it less
-    /// often](behaviour/system-alarm-remedies.md#systemquarantined).
+    /// The device's driver failed too often, so its owner retries it only every three minutes.
+    ///
+    /// The alarm's guidance and `labkeeper why TAG` show the whole command
+    /// `labkeeper tree release NODE/PATH`. The alarm ends once the driver has run for 15 s without
+    /// a failure. A task that a user has quarantined with `labkeeper tree quarantine` is never
+    /// retried. A tripped interlock writes its safe values even while the driver is quarantined.
     Quarantined {
         name: "quarantined",
         subject: Device,
@@ -588,6 +766,9 @@ system_alarms! {
     }
 
     /// It is unknown whether a command was executed.
+    ///
+    /// Labkeeper does not repeat it. For an [action](../concepts/commands.md#actions), a `probe`
+    /// counter resolves most such cases automatically.
     OutcomeUnknown {
         name: "outcome-unknown",
         subject: Command,
@@ -601,6 +782,8 @@ system_alarms! {
 
     /// A node [wrote the device's safe values](../concepts/fencing.md#behaviour-on-lease-loss),
     /// because it could not renew its lease in time.
+    ///
+    /// The text lists the tags that are not confirmed safe.
     LeaseLoss {
         name: "lease-loss",
         subject: Device,
@@ -614,6 +797,9 @@ system_alarms! {
 
     /// A setpoint, an action or a stop has failed, and [its caller has not seen
     /// that](behaviour/commands.md#unseen-failures).
+    ///
+    /// The text has the latest failure, and `labkeeper commands` lists the others. If the device is
+    /// only slow, give the tag `done` or a longer `verify.timeout`.
     CommandFailed {
         name: "command-failed",
         subject: Device,
@@ -653,6 +839,8 @@ system_alarms! {
     }
 
     /// A [ramp](behaviour/commands.md#ramps) has stopped because a takeover holds its tag.
+    ///
+    /// Add `--adopt` to stay at the current reading.
     RampStalled {
         name: "ramp-stalled",
         subject: Device,
@@ -664,6 +852,8 @@ system_alarms! {
     }
 
     /// A [message](../guides/actors.md#mailbox) to or from an actor has expired or failed.
+    ///
+    /// The text names the latest message and the cause, and `labkeeper audit` has the earlier ones.
     MessageLost {
         name: "message-lost",
         subject: Device,
@@ -676,6 +866,8 @@ system_alarms! {
     }
 
     /// The [restore of a preset](behaviour/presets.md#failures) has failed.
+    ///
+    /// The Presets page shows the result of each row.
     RestoreFailed {
         name: "restore-failed",
         subject: Preset,
@@ -689,6 +881,8 @@ system_alarms! {
 
     /// A run could not start, [queued runs wait](behaviour/runs.md#when-the-queue-pauses) after a
     /// failure, or the program was removed with unfinished runs. Resuming the queue clears it.
+    ///
+    /// The text and `labkeeper runs queue` name the cause.
     RunQueue {
         name: "run-queue",
         subject: Program,
@@ -740,6 +934,8 @@ system_alarms! {
     }
 
     /// The [logbook](../guides/logbook.md#free-space) is nearly full, and needs an export.
+    ///
+    /// A full logbook refuses new notes.
     LogbookFull {
         name: "logbook-full",
         subject: Fixed("site"),
@@ -750,7 +946,10 @@ system_alarms! {
         remedy: "Export and delete old notes with `labkeeper logbook prune`.",
     }
 
-    /// The run records have reached 90 % of their [limit](behaviour/runs.md#limits).
+    /// The run records have reached 90 % of their [limit](limits.md#runs).
+    ///
+    /// At the limit, each new run [deletes](../guides/runs.md#delete-runs) the oldest one with its
+    /// data.
     RunsFull {
         name: "runs-full",
         subject: Fixed("site"),
@@ -762,6 +961,8 @@ system_alarms! {
     }
 
     /// Authentication is disabled, and a node listens on an address other than loopback.
+    ///
+    /// See [Enable authentication](../guides/secure.md#enable-authentication-on-a-running-site).
     Open {
         name: "open",
         subject: Fixed("site"),
@@ -773,8 +974,11 @@ system_alarms! {
         is_confidential: true,
     }
 
-    /// A token [expires soon](behaviour/system-alarm-remedies.md#systemtoken-ends). The alarm lasts
-    /// until the token is revoked or expires. From feature level 6 on, its priority is medium.
+    /// A token expires within 14 days, and was created for longer than that. The alarm lasts until
+    /// the token is revoked or expires. From feature level 6 on, its priority is medium.
+    ///
+    /// `labkeeper token ls` shows the token. See [Add users and
+    /// tokens](../guides/secure.md#add-users-and-tokens).
     TokenEnds {
         name: "token-ends",
         subject: Token,
