@@ -11,7 +11,6 @@ use labkeeper_model::site::{
     TagSpec, ValueType,
 };
 use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode, Name, NodeId, Timestamp};
-use prost::Message as _;
 use prost_types::field_descriptor_proto::Type;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 use std::collections::BTreeSet;
