@@ -364,10 +364,8 @@ fn cover_gaps(part: &TagPart<'_>, gaps: &mut GapSet) -> Extent {
 
     extent.gaps = own_gaps.into_vec();
     if chunks_with_tag(part).any(|chunk| chunk.span.inputs.is_none()) {
-        let is_in_gap = |time_ms: i64| {
-            gaps.within(time_ms - 1..time_ms).next().is_some()
-                || gaps.within(time_ms..time_ms + 1).next().is_some()
-        };
+        // A sample at the end of a gap holds into the recording that starts there.
+        let is_in_gap = |time_ms: i64| gaps.within(time_ms..time_ms + 1).next().is_some();
         let corrected_ms =
             uncovered_sample_times(part, &extent.gaps).filter(|time_ms| !is_in_gap(*time_ms));
         let hours: Vec<i64> = corrected_ms

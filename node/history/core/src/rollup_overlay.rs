@@ -258,14 +258,15 @@ struct HourRows {
     lacks_import: bool,
     /// Whether an import has taken the place of a layer.
     is_replaced: bool,
-    /// Whether an import overlaps the previous hour, and is in none of this hour's layers.
+    /// Whether an import overlaps the previous hour, and has no layer at the start of this one.
     follows_overlap: bool,
 }
 
 impl HourRows {
     fn add(&mut self, mut new: Hour) {
         self.lacks_import &= !new.overlaps;
-        self.follows_overlap = false;
+        // A layer that starts later lacks the value from the previous hour.
+        self.follows_overlap &= new.from_ms % HOUR_MS != 0;
 
         let has_same_samples = |old: &Hour| new.overlaps && new.has_same_samples(*old);
         if let Some(index) = self.layers.iter().rposition(has_same_samples) {
