@@ -102,11 +102,9 @@ impl Cluster {
         if command.len() > BATCH_BYTES_MAX
             && self.read(|machine| machine.feature_level() >= FeatureLevel::Four)
         {
+            let part_timeout = deadline.saturating_duration_since(Instant::now());
             // The box keeps the future of every other proposal small.
-            return Box::pin(
-                self.upload(&command, deadline.saturating_duration_since(Instant::now())),
-            )
-            .await;
+            return Box::pin(self.upload(&command, part_timeout)).await;
         }
 
         self.propose_encoded(command, is_from_client, deadline)
@@ -258,6 +256,7 @@ impl Cluster {
                 LeaderLocation::Local => self.read_index_at(None, deadline).await,
                 LeaderLocation::Remote(leader, address) => tokio::select! {
                     outcome = self.read_index_at(Some(address.as_str()), deadline) => outcome,
+                    // Unlike a command, a barrier is never in doubt. The loop asks the new leader.
                     () = self.wait_until_replaced(leader) => Err(ProposeError::NoLeader { leader: None }),
                 },
                 LeaderLocation::Unknown => Err(ProposeError::NoLeader { leader: None }),
@@ -437,10 +436,11 @@ fn decode_response(response: v1::ProposeResponse) -> Result<ProposalOutcome, Pro
 }
 
 fn refusal_to_error(refused: v1::ProposeRefused) -> ProposeError {
+    // The sender writes 0 if it names no leader.
     let leader = (refused.leader_id != 0).then_some(refused.leader_id);
     let (code, message) = refused
         .error
-        .and_then(|e| e.try_into().ok())
+        .and_then(|error| error.try_into().ok())
         .unwrap_or((ErrorCode::Internal, String::new()));
 
     match code {

@@ -11,7 +11,10 @@ const CLEAR_AFTER: Duration = Duration::from_secs(2);
 /// The state of one finding.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Debounce {
+    /// Whether the fault is present, and since when. An unknown finding clears this, which restarts
+    /// the delay.
     latest: Option<(bool, Moment)>,
+    /// The last finding that has lasted for its delay.
     settled: Option<bool>,
 }
 
@@ -30,10 +33,11 @@ impl Debounce {
                 .unwrap_or((is_present, now))
         });
 
-        if let Some((is_present, since)) = self.latest
-            && now.saturating_since(since) >= if is_present { raise_after } else { CLEAR_AFTER }
-        {
-            self.settled = Some(is_present);
+        if let Some((is_present, since)) = self.latest {
+            let delay = if is_present { raise_after } else { CLEAR_AFTER };
+            if now.saturating_since(since) >= delay {
+                self.settled = Some(is_present);
+            }
         }
 
         self.settled

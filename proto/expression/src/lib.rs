@@ -92,6 +92,7 @@ impl Expression {
     /// Returns [`ExpressionError`] if [`Expression::parse`], [`Expression::resolve`] or
     /// [`Expression::check`] fails, or if the expression is not boolean.
     pub fn condition(text: &str, scope: &dyn Scope) -> Result<Self, ExpressionError> {
+        // The fallback to the rules of level 3 keeps a stored expression valid.
         Rules::Level4.or_earlier(|rules| Self::condition_with(text, scope, rules))
     }
 
@@ -100,10 +101,8 @@ impl Expression {
         scope: &dyn Scope,
         rules: Rules,
     ) -> Result<Self, ExpressionError> {
-        let resolved = Self {
-            root: parse::parse_with(text, scope.functions(), rules)?,
-        }
-        .resolve_with(scope, rules)?;
+        let root = parse::parse_with(text, scope.functions(), rules)?;
+        let resolved = Self { root }.resolve_with(scope, rules)?;
 
         match check::check(&resolved.root, scope)? {
             Type::Bool => Ok(resolved),

@@ -37,6 +37,7 @@ impl ByteStream for UnixStream {
 pub struct Connection {
     stream: Box<dyn ByteStream>,
     info: ConnectionInfo,
+    /// Releases the connection's slot when it is dropped.
     _slot: Option<SlotOwner>,
 }
 
@@ -63,6 +64,8 @@ impl Connection {
         self.stream.tcp()
     }
 
+    /// Returns the stream, or an error after [`ConnectionInfo::close`]. It also registers the
+    /// task's waker, so that a close interrupts a pending read or write.
     fn stream(&mut self, cx: &Context<'_>) -> io::Result<Pin<&mut dyn ByteStream>> {
         if self.info.flags.poll_closed(cx).is_ready() {
             Err(io::ErrorKind::ConnectionAborted.into())
@@ -74,6 +77,7 @@ impl Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
+        // A clone of the info may outlive the connection, and must report it as closed.
         self.info.close();
     }
 }

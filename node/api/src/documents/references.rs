@@ -30,8 +30,9 @@ fn fault(document: &CheckedDocument, path: &TagPath, names: &Names) -> Option<St
     let Some(&is_writable) = names.get(path) else {
         return Some(format!("{path} does not exist"));
     };
-    (document.written_tags.contains(path.as_str()) && !is_writable)
-        .then(|| format!("{path} is not writable"))
+
+    let is_written = document.written_tags.contains(path.as_str());
+    (is_written && !is_writable).then(|| format!("{path} is not writable"))
 }
 
 /// Returns one message for each tag that a document names and cannot use.
@@ -53,6 +54,8 @@ pub(crate) fn broken_by(store: &Documents, old: &SiteSpec, new: &SiteSpec) -> Ve
 
     let old = &names(old);
     let new = &names(new);
+
+    // Only a tag that disappears or stops being writable can cause a new fault.
     let lost: Vec<&TagPath> = old
         .keys()
         .filter(|path| {
@@ -68,6 +71,7 @@ pub(crate) fn broken_by(store: &Documents, old: &SiteSpec, new: &SiteSpec) -> Ve
         if let Ok(path) = TagPath::parse(text) {
             return fault(document, &path, new).filter(|_| fault(document, &path, old).is_none());
         }
+
         let glob = Selector::parse(text).ok()?;
         let is_emptied = lost.iter().any(|path| glob.matches(path))
             && !new.keys().any(|path| glob.matches(path));
@@ -86,7 +90,9 @@ pub(crate) fn broken_by(store: &Documents, old: &SiteSpec, new: &SiteSpec) -> Ve
                 .iter()
                 .filter_map(|text| new_fault(&document, text))
                 .collect();
-            problems.extend((!faults.is_empty()).then(|| warning(kind, name, faults)));
+            if !faults.is_empty() {
+                problems.push(warning(kind, name, faults));
+            }
         }
     }
 
@@ -96,7 +102,9 @@ pub(crate) fn broken_by(store: &Documents, old: &SiteSpec, new: &SiteSpec) -> Ve
 fn warning(kind: DocumentKind, name: &str, mut faults: Vec<String>) -> Problem {
     let omitted = faults.len().saturating_sub(NAMED_MAX);
     faults.truncate(NAMED_MAX);
-    faults.extend((omitted > 0).then(|| format!("and {omitted} more")));
+    if omitted > 0 {
+        faults.push(format!("and {omitted} more"));
+    }
 
     Problem {
         severity: Severity::Warning,

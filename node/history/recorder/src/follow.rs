@@ -122,7 +122,7 @@ impl Recorder {
                 .map(|(_, chunk)| chunk.span.to_ms)
         };
 
-        let mut known = head
+        let mut positions = head
             .expected()
             .iter()
             .map(|(stream, next)| {
@@ -133,8 +133,8 @@ impl Recorder {
             })
             .collect();
 
-        head.holes().limit_positions(&mut known);
-        known
+        head.holes().limit_positions(&mut positions);
+        positions
     }
 
     /// Passes the samples of each wanted tag to `consume`, in order of precedence. Blocks while it
@@ -150,11 +150,15 @@ impl Recorder {
     ) -> io::Result<()> {
         let mut corrections = batch.corrections.scan(false);
         let read = batch.read(is_wanted, |info, mut samples| {
+            // The corrections are looked up by "device/tag", without the segment.
             let name = info.tag.split_once('/').map_or(info.tag, |(_, name)| name);
             let mut unbounded = usize::MAX;
             let (from_ms, to_ms) = enclosing_range(samples.iter().map(|(time, _)| (*time, *time)));
             let parts =
                 corrections.parts(self, name, from_ms, to_ms.saturating_add(1), &mut unbounded);
+
+            // The consumer keeps the value that it receives last. A corrected sample is withheld,
+            // because it would replace its correction.
             for piece in parts
                 .iter()
                 .flatten()
@@ -259,37 +263,35 @@ impl FollowBatch {
         let path = |tag: &str| format!("{}/{tag}", base_segment(&self.segment));
         match &self.source {
             BatchSource::Records { table, bytes } => {
-                let wanted = |header: &ChunkHeader| {
+                let wanted_tags = |header: &ChunkHeader| {
                     let named = header.tags.iter().map(|tag| (path(&tag.tag), tag));
                     let wanted = named.filter(|(name, _)| is_wanted(name));
                     wanted
                         .map(|(name, tag)| (tag.number, (name, tag.unit.clone(), tag.kind.clone())))
                         .collect::<BTreeMap<_, _>>()
                 };
-                let mut tags = wanted(&table.header);
+                let mut tags = wanted_tags(&table.header);
 
                 for record in records(bytes) {
                     let mut by_tag: BTreeMap<u32, Rows> = BTreeMap::new();
                     match record.body {
-                        RecordBody::Chunk(header) => tags = wanted(&header),
+                        RecordBody::Chunk(header) => tags = wanted_tags(&header),
                         RecordBody::Samples(samples) => {
                             let selected = samples.into_iter().filter(|sample| {
                                 sample.time_ms < self.to_ms && tags.contains_key(&sample.tag)
                             });
-                            selected.for_each(|sample| {
-                                by_tag
-                                    .entry(sample.tag)
-                                    .or_default()
-                                    .push(sample.time_ms, sample.value)
-                            });
+                            for sample in selected {
+                                let rows = by_tag.entry(sample.tag).or_default();
+                                rows.push(sample.time_ms, sample.value);
+                            }
                         }
                         RecordBody::Loss(_) | RecordBody::Coverage(_) | RecordBody::Removal(_) => {}
                     }
 
-                    for (tag, rows) in by_tag {
-                        tags.get(&tag).map_or(Ok(()), |(tag, unit, kind)| {
-                            consume(SeriesInfo { tag, unit, kind }, samples_of(&rows))
-                        })?;
+                    for (number, rows) in by_tag {
+                        if let Some((tag, unit, kind)) = tags.get(&number) {
+                            consume(SeriesInfo { tag, unit, kind }, samples_of(&rows))?;
+                        }
                     }
                 }
                 Ok(())

@@ -62,6 +62,7 @@ impl Machine {
         let epoch = self.stored_ownership(segment).epoch;
         let names: Vec<&str> = held.iter().map(|(tag, _)| tag.as_str()).collect();
         let detail = msg!(tags_held, epoch, names.join(" "));
+
         // A reason is always a plain text, so it gets a wording that never changes.
         let wording = if self.feature_level < FeatureLevel::Four {
             Wording::Level3
@@ -98,6 +99,7 @@ impl Machine {
         }
     }
 
+    /// Returns why a tag must be held after a grant, or `None` if it stays free.
     fn hold_reason(
         &self,
         path: &TagPath,
@@ -133,6 +135,7 @@ impl Machine {
         is_held_by_policy.then_some(HoldReason::Policy)
     }
 
+    /// Releases the hold of a tag. `adopt` is a reading that replaces the tag's setpoint.
     pub(crate) fn release_hold(
         &mut self,
         tag: &TagPath,
@@ -187,7 +190,7 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    /// Updates the alarms of all segments, and ends those of removed ones.
+    /// Updates the `RestoreHold` alarm of each segment, and ends the alarms of removed segments.
     pub(crate) fn update_restore_hold_alarms(&mut self, effects: &mut Vec<Effect>) {
         let raised = self.alarms.ids_of_kind(SystemAlarm::RestoreHold);
         let raised = raised
@@ -213,6 +216,7 @@ impl Machine {
             return;
         };
 
+        // The holds are sorted by path, so those of one segment are adjacent.
         let prefix = format!("{segment}/");
         let is_held = self
             .holds

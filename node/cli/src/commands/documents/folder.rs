@@ -143,12 +143,15 @@ impl Folder {
         let mut images = Images::new();
         let mut image_paths = vec![];
         for image in checked.images {
+            // The document's subdirectory comes first. A file of the same name beside the documents
+            // may be the image of another document.
             let own = self.dir.join(name).join(&image);
             let image_path = if own.exists() {
                 own
             } else {
                 self.dir.join(&image)
             };
+
             let image_error = |problem: &str| {
                 invalid(
                     ErrorCode::DocumentInvalid,
@@ -158,6 +161,7 @@ impl Folder {
             let bytes = std::fs::read(&image_path)
                 .map_err(|error| image_error(&format!("cannot be read: {error}")))?;
             ImageType::of(&bytes).ok_or_else(|| image_error(UNKNOWN_TYPE))?;
+
             let image_hash = hash(&bytes);
             images.insert(image_hash.clone(), bytes.into());
             content.images.insert(image, image_hash);
@@ -206,14 +210,11 @@ impl Folder {
         let own = self.dir.join(name).join(file);
         let shared = self.dir.join(file);
         let is_taken = std::fs::read(&shared).is_ok_and(|other| other != bytes);
-        write_file(
-            if own.exists() || is_taken {
-                &own
-            } else {
-                &shared
-            },
-            bytes,
-        )
+
+        // An existing file in the subdirectory must be updated, because `read_document` prefers it.
+        let needs_subdirectory = own.exists() || is_taken;
+        let path = if needs_subdirectory { &own } else { &shared };
+        write_file(path, bytes)
     }
 
     /// Writes the lock file. The empty lines let git merge changes to neighbouring entries.
@@ -226,13 +227,8 @@ impl Folder {
             .bases
             .iter()
             .map(|(name, base)| format!("{name} = \"{base}\"\n"));
-        write_file(
-            &self.lock_path(),
-            std::iter::once(head)
-                .chain(entries)
-                .collect::<Vec<_>>()
-                .join("\n")
-                .as_bytes(),
-        )
+        let lines: Vec<String> = std::iter::once(head).chain(entries).collect();
+
+        write_file(&self.lock_path(), lines.join("\n").as_bytes())
     }
 }

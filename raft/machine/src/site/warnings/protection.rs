@@ -115,8 +115,8 @@ impl Review<'_> {
         }
     }
 
-    /// Returns the tags of the interlock that has this one's state after the edit. There are none
-    /// if its stage does not fit.
+    /// Returns the tags of the interlock that inherits the state of `interlock` in the edit. The
+    /// set is empty if there is no such interlock, or if `fits` rejects its stage.
     fn tags_after(&self, interlock: &Name, fits: fn(InterlockStage) -> bool) -> BTreeSet<&TagPath> {
         let name = if self.carries_over {
             self.succession.interlock(interlock)
@@ -130,7 +130,7 @@ impl Review<'_> {
         }
     }
 
-    /// Returns whether a writable tag has this one's records after the edit.
+    /// Returns whether a writable tag inherits the records of `tag` in the edit.
     fn stays_writable(&self, tag: &TagPath) -> bool {
         let path = if self.carries_over {
             self.succession.tag(tag)
@@ -143,7 +143,8 @@ impl Review<'_> {
     }
 }
 
-/// Validation ensures that a forcing interlock can force all of its tags that are not actions.
+/// Returns whether an interlock can force a tag. Only an action needs a check here, because
+/// validation ensures that a forcing interlock can force all of its other tags.
 fn can_be_forced(site: &SiteSpec, tag: &TagPath) -> bool {
     site.tag(tag)
         .is_some_and(|(_, spec)| spec.action.is_none() || spec.safe_action_value().is_some())

@@ -57,11 +57,10 @@ pub(crate) async fn run(args: RecoverArgs, program: NodeProgram) -> Result<(), C
     let config = args.node.load()?;
     let data = match (program.open)(&config) {
         Err(error) if args.look && error.code == ErrorCode::DataDirInUse => {
-            return print_log_end(
-                &config,
-                fetch_log_end(&crate::client::local_node::endpoint(&config), &args.client).await?,
-                &args.client,
-            );
+            // A running node has the data directory open, so ask that node instead.
+            let endpoint = crate::client::local_node::endpoint(&config);
+            let end = fetch_log_end(&endpoint, &args.client).await?;
+            return print_log_end(&config, end, &args.client);
         }
         opened => opened?,
     };
@@ -95,12 +94,12 @@ pub(crate) async fn run(args: RecoverArgs, program: NodeProgram) -> Result<(), C
     )
     .await?;
 
-    for (_, survivor) in log
+    let other_survivors = log
         .machine
         .nodes()
         .iter()
-        .filter(|(id, _)| **id != own_id && !lost.contains_key(id))
-    {
+        .filter(|(id, _)| **id != own_id && !lost.contains_key(id));
+    for (_, survivor) in other_survivors {
         check_log_is_not_newer(survivor, log.end, &args.client).await?;
     }
 
@@ -133,6 +132,7 @@ pub(crate) async fn run(args: RecoverArgs, program: NodeProgram) -> Result<(), C
             "a recovery needs level 2, which version 0.1 cannot join",
         ));
     }
+
     args.loss.check(&losses)?;
     warn_about_unreached_segments(&log.machine, &data.node());
 
@@ -145,6 +145,7 @@ pub(crate) async fn run(args: RecoverArgs, program: NodeProgram) -> Result<(), C
         note(
             "warning: passwords, grants and tokens revert to that point: repeat any later revocations",
         );
+        // The site kept running after the last remaining entry, as it does after a backup.
         RecoverySource::Backup
     } else {
         note(if is_stale {
@@ -156,14 +157,16 @@ pub(crate) async fn run(args: RecoverArgs, program: NodeProgram) -> Result<(), C
     };
 
     args.consent.require()?;
+
     let site_id = uuid::Uuid::new_v4().into_bytes();
+    let is_rehearsal = false;
     write_recovered_site(
         data,
         log.machine,
         site_id,
         (source, level),
         keys,
-        false,
+        is_rehearsal,
         &args.client,
     )
     .await
@@ -175,7 +178,7 @@ fn lost_nodes<'a>(
     own_id: NodeId,
     names: &[String],
 ) -> Result<BTreeMap<NodeId, &'a NodeInfo>, CliError> {
-    let node = |name: &String| {
+    let find_other_node = |name: &String| {
         log.machine
             .node_by_name(name.trim())
             .filter(|(id, _)| *id != own_id)
@@ -202,7 +205,8 @@ fn lost_nodes<'a>(
             "list the lost ones with --lost",
         ));
     }
-    names.iter().map(node).collect()
+
+    names.iter().map(find_other_node).collect()
 }
 
 fn check_majority_is_lost(
@@ -210,11 +214,11 @@ fn check_majority_is_lost(
     lost: &BTreeMap<NodeId, &NodeInfo>,
 ) -> Result<(), CliError> {
     let survives = |id: &&NodeId| log.machine.nodes().contains_key(id) && !lost.contains_key(id);
-    if log
-        .voter_sets
-        .iter()
-        .all(|voters: &BTreeSet<NodeId>| 2 * voters.iter().filter(survives).count() > voters.len())
-    {
+    let majority_survives =
+        |voters: &BTreeSet<NodeId>| 2 * voters.iter().filter(survives).count() > voters.len();
+
+    // A membership change has two voter sets, and a quorum needs a majority of each.
+    if log.voter_sets.iter().all(majority_survives) {
         let remedy = "start them and use `labkeeper cluster replace` or `leave`, or list all lost nodes with --lost";
         return Err(CliError::failed_with(
             ErrorCode::RecoveryRefused,
@@ -283,9 +287,15 @@ fn print_log_end(
     let output = args.output();
     if output.json {
         let time = value::time(Timestamp::from_millis(end.time_unix_ms));
-        return output
-            .json(&json!({ "node": config.name.as_str(), "term": end.term, "log_index": end.index, "time": time }), JsonLayout::Document);
+        let document = json!({
+            "node": config.name.as_str(),
+            "term": end.term,
+            "log_index": end.index,
+            "time": time
+        });
+        return output.json(&document, JsonLayout::Document);
     }
+
     output.lines(format!(
         "{}: {}\nthe newest log is the one with the highest term and, within that term, the highest entry",
         config.name,
