@@ -47,10 +47,8 @@ class SubscriptionState:
 
     def __repr__(self) -> str:
         state = "active" if self.is_active else "ended" if self._end_error else "cancelled"
-        return (
-            f"<Subscription to {', '.join(self.tags)}: "
-            f"{state}{f', {self.error!r}' if self.error else ''}>"
-        )
+        error = f", {self.error!r}" if self.error else ""
+        return f"<Subscription to {', '.join(self.tags)}: {state}{error}>"
 
     def _changes(self, update: Update) -> Iterator[Reading]:
         """Yields the readings whose value or quality has changed. A node also repeats unchanged
@@ -67,11 +65,14 @@ class SubscriptionState:
 
             before = self._latest.get(reading.tag)
             self._latest[reading.tag] = reading
+
             # Comparing the texts makes NaN equal to NaN.
-            if before is None or (repr(before.value), before.quality) != (
-                repr(reading.value),
-                reading.quality,
-            ):
+            is_repeated = (
+                before is not None
+                and repr(before.value) == repr(reading.value)
+                and before.quality == reading.quality
+            )
+            if not is_repeated:
                 yield reading
 
         for reading in removed:

@@ -34,7 +34,7 @@ DTYPES = {
 # 256 KiB, which takes 2 s at 1 Mbit/s.
 MESSAGE_TIMEOUT_S = 2.0
 _GET = "ArrayService/GetArray"
-_UNIMPLEMENTED = 12
+_UNIMPLEMENTED = 12  # A gRPC status code.
 
 
 def array(session: Session, tag: str, *, timeout: Duration | None = None) -> Plan[Reading]:
@@ -75,6 +75,7 @@ def fetch_measured(
             latest, arrays[tag] = yield from _fetch(session, tag, until)
             if arrays[tag] is None or latest.sample.time_unix_ns < reading.sample.time_unix_ns:
                 return None
+
             reading.sample.time_unix_ns = latest.sample.time_unix_ns
             reading.sample.value.CopyFrom(latest.sample.value)
     return arrays
@@ -90,7 +91,10 @@ def to_numpy(element: str, shape: Sequence[int], data: bytearray) -> Any:
         raise ValueError(
             f"{len(data)} bytes do not match the type {element} and the shape {list(shape)}"
         )
-    return numpy.frombuffer(data, dtype).astype(DTYPES[element], copy=False).reshape(tuple(shape))
+
+    little_endian = numpy.frombuffer(data, dtype)
+    native = little_endian.astype(DTYPES[element], copy=False)
+    return native.reshape(tuple(shape))
 
 
 def _import_numpy() -> Any:
@@ -136,11 +140,11 @@ def _fetch(session: Session, tag: str, until: float) -> Plan[tuple[Message, Any]
             )
 
         try:
-            return header.reading, to_numpy(
-                header.element, header.shape, data
-            ) if header.element else None
+            value = to_numpy(header.element, header.shape, data) if header.element else None
         except ValueError as error:
             raise TransportError(error) from None
+        return header.reading, value
 
+    # A partitioned node would keep serving a stale array.
     yield from session.nodes.switch_if_partitioned(session.nodes.order[0])
     return (yield from session.nodes.with_failover(attempt, until))

@@ -65,18 +65,20 @@ def history(
         tag_histories = []
         rows = 0
         while messages := (yield from read_stream(_QUERY, read_timeout)):
-            for tag_history in (
-                tag_history for message in messages for tag_history in message.tags
-            ):
-                tag_histories.append(tag_history)
-                rows += len(tag_history.quality)
+            for message in messages:
+                for tag_history in message.tags:
+                    tag_histories.append(tag_history)
+                    rows += len(tag_history.quality)
+
             if progress:
                 progress(rows)
         return History(tag_histories, span_ms=span_ms, has_points=points > 0)
 
     query = yield from _build_query(session, tags, start, end)
     now_ms = round(session.nodes.clock.now() * 1e3)
-    span_ms = query["from_unix_ms"], min(query["to_unix_ms"] or now_ms, now_ms)
+    end_ms = query["to_unix_ms"] or now_ms  # In a query, 0 means now.
+    span_ms = query["from_unix_ms"], min(end_ms, now_ms)
+
     result = yield from _collect(session, _QUERY, query | {"points_max": points}, gather)
     warn_of_unmatched_globs(query["selectors"], result.tags)
     return result
@@ -120,6 +122,7 @@ def export(
                 for chunk in chunks:
                     if chunk.warning:
                         warnings.warn(chunk.warning, stacklevel=1)
+
                     name = Path(chunk.file).name  # Prevents path traversal.
                     if not overwrite and (target / name).exists():
                         raise FileExistsError(
@@ -143,6 +146,7 @@ def _build_query(session: Session, tags: Tags, start: When, end: When) -> Plan[d
     last = unix_ms(end, now)
     if first >= last:
         raise ValueError(f"the start, {from_ms(first)}, is not before the end, {from_ms(last)}")
+
     return {
         "selectors": selectors(tags),
         "from_unix_ms": first,
@@ -164,18 +168,22 @@ def _collect(
     def attempt(endpoint: str, timeout: float) -> Plan[T]:
         nonlocal interruptions
         yield OpenStream(endpoint, method, request, timeout)
+
+        read_timeout = READ_TIMEOUTS_S[min(interruptions, len(READ_TIMEOUTS_S) - 1)]
         try:
-            return (
-                yield from gather(READ_TIMEOUTS_S[min(interruptions, len(READ_TIMEOUTS_S) - 1)])
-            )
+            return (yield from gather(read_timeout))
         except (TransportError, Refusal):
             interruptions += 1
             raise
 
     while True:
-        before = interruptions
+        interruptions_before = interruptions
         try:
             return (yield from session.nodes.with_failover(attempt, session.until()))
         except Unreachable:
-            if not before < interruptions < len(READ_TIMEOUTS_S):
+            # An interrupted response may have used up the lab's timeout, so the search for a node
+            # starts again. Without an interruption, the search itself has failed.
+            was_interrupted = interruptions > interruptions_before
+            has_attempts_left = interruptions < len(READ_TIMEOUTS_S)
+            if not (was_interrupted and has_attempts_left):
                 raise

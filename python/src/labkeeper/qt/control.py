@@ -58,17 +58,21 @@ class ControlButton(QWidget):
         self._exit_stack = exit_stack = ExitStack()
         self._next_action = TAKE
         self._has_error = False
+
         self.button = QPushButton(TAKE)
         self.status = MessageLabel()
         self.button.clicked.connect(self._clicked)
         self.status.setWordWrap(True)
+
         row = QHBoxLayout(self)
         row.setContentsMargins(0, 0, 0, 0)
         row.addWidget(self.button)
         row.addWidget(self.status, 1)
+
         self._set_scope(scope)
         feed.troubleChanged.connect(self._connection_changed)
         feed.poll(self, POLL_EVERY_MS, feed.lab.holders, self._show)
+
         # Otherwise the lock would be renewed for a closed window.
         feed.closing.connect(lambda: exit_stack.close())
         self.destroyed.connect(lambda: feed.ask(feed, exit_stack.close, lambda _: None))
@@ -78,6 +82,7 @@ class ControlButton(QWidget):
             raise RuntimeError(
                 f"the scope cannot change while this button holds the control lock of {self._scope}"
             )
+
         self._scope = scope and scope_of(scope)
         self.button.setEnabled(bool(scope))
         self.status.say("" if scope else "no scope", GREY)
@@ -102,6 +107,7 @@ class ControlButton(QWidget):
         return TAKE, "asked for control"
 
     def _done(self, result: tuple[str, str] | Exception) -> None:
+        """Shows the result of an operation: the next action and a status text, or an error."""
         self._has_error = isinstance(result, Exception)
         if isinstance(result, Exception):
             self.status.complain(result)
@@ -110,8 +116,8 @@ class ControlButton(QWidget):
             elif isinstance(result, LabError) and result.code == _LOCK_HELD:
                 self._next_action = ASK
         else:
-            self._next_action = result[0]
-            self.status.say(result[1])
+            self._next_action, text = result
+            self.status.say(text)
 
         self.button.setText(self._next_action)
         self.button.setEnabled(True)
@@ -124,6 +130,8 @@ class ControlButton(QWidget):
             self._show(ConnectionError(trouble))
 
     def _show(self, result: list[Holder] | Exception) -> None:
+        # The button is disabled while it has no scope, and during an operation. In both cases,
+        # another method sets the status.
         if not self.button.isEnabled():
             return
 
@@ -142,9 +150,8 @@ class ControlButton(QWidget):
         elif self._next_action == ASK and not result:
             self._done((TAKE, ""))
         elif not self._has_error:
-            self.status.say(
-                next((_describe(holder) for holder in result if holder.scope == self._scope), "")
-            )
+            descriptions = (_describe(holder) for holder in result if holder.scope == self._scope)
+            self.status.say(next(descriptions, ""))
 
 
 def _describe(holder: Holder) -> str:
