@@ -54,6 +54,7 @@ export function parseFilter(text: string): Filter {
 
 function parseWord(word: string): Test {
   const [, key, operand = ''] = /^(segment|group|name|owner|quality|alarm):(.*)$/.exec(word) ?? [];
+
   if (key === 'segment') return ({ tag }) => tag.toLowerCase().startsWith(operand);
   if (key === 'group') return (_, { isInGroup }) => isInGroup?.(operand) === true;
   if (key === 'owner') return ({ owner }) => owner.toLowerCase().startsWith(operand);
@@ -61,17 +62,21 @@ function parseWord(word: string): Test {
   if (key === 'alarm')
     return (_, { alarm }) =>
       operand.startsWith('unack') ? alarm()?.acknowledged === false : alarm() !== undefined;
+
   const matches = matcher(key === 'name' ? operand : word);
   if (key === 'name') return ({ tag }) => matches(tag.slice(tag.lastIndexOf('/') + 1));
-  return /[*?]/.test(word)
-    ? ({ tag }) => matches(tag)
-    : ({ tag, description, display }, { device }) =>
-        matches(tag) || matches(display?.title ?? '') || matches(description) || matches(device());
+  if (isGlob(word)) return ({ tag }) => matches(tag);
+  return ({ tag, description, display }, { device }) =>
+    matches(tag) || matches(display?.title ?? '') || matches(description) || matches(device());
+}
+
+function isGlob(word: string): boolean {
+  return /[*?]/.test(word);
 }
 
 /** Returns a predicate that matches a glob, or a substring if the word has no wildcards. */
 function matcher(word: string): (text: string) => boolean {
-  const glob = /[*?]/.test(word) ? globOf(word) : undefined;
+  const glob = isGlob(word) ? globOf(word) : undefined;
   return (text) => (glob ? glob.test(text.toLowerCase()) : text.toLowerCase().includes(word));
 }
 

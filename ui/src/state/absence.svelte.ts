@@ -27,6 +27,7 @@ const ABSENCE_MS = 60_000;
  * half a megabyte.
  */
 const ENTRIES_MAX = 1_000;
+/** The audit actions that are also fetched beyond the first `ENTRIES_MAX` entries. */
 const CHANGE_ACTIONS = ['limit', 'parameter'];
 
 export interface Missed {
@@ -51,6 +52,7 @@ export class Absence implements StatePart {
   sinceMs = $state.raw(0);
   missed = $state.raw<Query<Missed>>();
 
+  /** The site time of the last request for a frame (UTC, ms). */
   private triedMs = 0;
 
   constructor(
@@ -72,6 +74,7 @@ export class Absence implements StatePart {
       this.timer.siteMs() - this.triedMs < BOOKMARK_MS
     )
       return;
+
     this.triedMs = this.timer.siteMs();
     this.browser.nextFrame(() => this.advance());
   }
@@ -80,10 +83,9 @@ export class Absence implements StatePart {
     const ms = this.timer.siteMs();
     const before = parseBookmark(this.browser.load('shown'));
     if (before && ms - before.ms > ABSENCE_MS) this.fetchMissed(before);
-    this.browser.save(
-      'shown',
-      JSON.stringify({ entry: String(this.log.last), ms } satisfies Bookmark),
-    );
+
+    const bookmark: Bookmark = { entry: String(this.log.last), ms };
+    this.browser.save('shown', JSON.stringify(bookmark));
   }
 
   private fetchMissed({ entry, ms }: Bookmark): void {
@@ -93,16 +95,24 @@ export class Absence implements StatePart {
         this.client.listAudit(from, ENTRIES_MAX),
         this.client.listAlarmJournal(ENTRIES_MAX, 0n),
       ]);
-      const later = alarms.filter(({ timeUnixNs }) => Number(timeUnixNs / 1_000_000n) > ms);
-      const isTruncated = audit.entries.length === ENTRIES_MAX || later.length === ENTRIES_MAX;
+      const missedAlarms = alarms.filter(({ timeUnixNs }) => Number(timeUnixNs / 1_000_000n) > ms);
+      const isTruncated =
+        audit.entries.length === ENTRIES_MAX || missedAlarms.length === ENTRIES_MAX;
 
       // A busy program must not push a changed limit out of the list.
-      const last = audit.entries[ENTRIES_MAX - 1];
+      const lastOfFullList = audit.entries[ENTRIES_MAX - 1];
       const changes =
-        last &&
-        (await this.client.listAudit(last.number + 1n, ENTRIES_MAX, { actions: CHANGE_ACTIONS }));
-      return { audit: [...audit.entries, ...(changes?.entries ?? [])], alarms: later, isTruncated };
+        lastOfFullList &&
+        (await this.client.listAudit(lastOfFullList.number + 1n, ENTRIES_MAX, {
+          actions: CHANGE_ACTIONS,
+        }));
+      return {
+        audit: [...audit.entries, ...(changes?.entries ?? [])],
+        alarms: missedAlarms,
+        isTruncated,
+      };
     };
+
     this.sinceMs = ms;
     this.missed = new Query(fetchData, this.timer);
     this.missed.start();

@@ -14,7 +14,7 @@
   const HEATERS = 'furnace/furnace-1/heaters_enabled';
   const INTERLOCK = 'cooling_water';
 
-  /** A demo that an earlier version has created has no cooling water. */
+  /** The cooling water is missing if an earlier version created the demo. */
   const hasWater = $derived(page.config.tagOf(VALVE) !== undefined);
   $effect(() => (hasWater ? page.tags.subscribe([FLOW, VALVE, HEATERS]) : undefined));
 
@@ -28,6 +28,7 @@
   // svelte-ignore state_referenced_locally (`page` never changes)
   const trip = new LiveTrip(page, () => (isTripped ? INTERLOCK : ''));
 
+  /** The visitor's next step. After a trip, the reset is offered before the heaters. */
   const next = $derived.by(() => {
     if (valve?.number === 0) return { text: 'Restore the cooling water', tag: VALVE, isOn: true };
     if (heaters?.number === 0) return { text: 'Switch the heaters on', tag: HEATERS, isOn: true };

@@ -20,6 +20,7 @@
   // the same tag.
   const stableTag = $derived(tag);
   const query = $derived.by(() => {
+    // This read makes the query depend on the tag. The read in `fetchData` happens too late.
     void stableTag;
     const fetchData = async () => {
       const to = page.site.live();
