@@ -276,7 +276,9 @@ impl Forced {
         }
 
         // A policy that outlasted a trip would later undo a change at the panel, without a message.
-        let is_done_by_trip = matches!(turn, Turn::Follows { has_arrived: true });
+        // The trip's delivery can be older than the latest reading, so that must agree.
+        let reads_safe = state.output.is_none() || self.is_bound_for_safe(&state);
+        let is_done_by_trip = matches!(turn, Turn::Follows { has_arrived: true }) && reads_safe;
         let is_done = is_done_by_trip || (self.is_proved() && self.is_delivered);
         if self.cause == Cause::Takeover && is_done {
             return Operation::End.into();
