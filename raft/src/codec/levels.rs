@@ -49,12 +49,15 @@ pub struct LevelRequirement {
 /// Returns [`CodecError::Newer`] if the record contains something that no level of this version
 /// has. Returns [`CodecError::Protobuf`] if the bytes are not a protobuf message.
 pub fn required_level(command: &[u8]) -> Result<LevelRequirement, CodecError> {
-    let mut requirement = LevelRequirement {
-        level: FeatureLevel::One,
-        field: ("", ""),
-    };
-    SCHEMA.scan(SCHEMA.root, command, &mut requirement)?;
-    Ok(requirement)
+    SCHEMA.requirement(SCHEMA.root, command)
+}
+
+/// Returns the feature level that a configuration requires.
+///
+/// # Errors
+/// Fails only if a stored field has no level.
+pub fn required_level_of_site(site: &SiteSpec) -> Result<LevelRequirement, CodecError> {
+    SCHEMA.requirement(SCHEMA.site, &v1::Site::from(site).encode_to_vec())
 }
 
 /// Returns a configuration as a node reads it that knows no level above `level`. Such a node drops
@@ -137,6 +140,15 @@ impl Schema {
             root: indexes.get("CommandRecord").copied().unwrap_or_default(),
             site: indexes.get("Site").copied().unwrap_or_default(),
         }
+    }
+
+    fn requirement(&self, record: usize, bytes: &[u8]) -> Result<LevelRequirement, CodecError> {
+        let mut requirement = LevelRequirement {
+            level: FeatureLevel::One,
+            field: ("", ""),
+        };
+        self.scan(record, bytes, &mut requirement)?;
+        Ok(requirement)
     }
 
     /// Encodes a record again, without the fields that are newer than `level`.

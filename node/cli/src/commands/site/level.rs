@@ -1,9 +1,9 @@
 //! Adapts a site configuration to an older feature level. The module does no I/O.
 //!
-//! Imports and `driver wrap` do not know the site's level, so the keys that they generate are left
-//! out with a warning. Other keys above the level are refused, because a node of an older version
-//! would drop them silently. The levels of the stored fields decide that, so a new key needs no line
-//! here.
+//! Imports and `driver wrap` do not know the site's level. The keys that they generate are left out
+//! with a warning, if the device works without them. Other keys above the level are refused,
+//! because a node of an older version would drop them silently. The levels of the stored fields
+//! decide that, so a new key needs no line here.
 
 use crate::error::CliError;
 use labkeeper_drivers::capabilities;
@@ -11,7 +11,7 @@ use labkeeper_machine::{FeatureLevel, first_changed_key};
 use labkeeper_model::ErrorCode;
 use labkeeper_model::site::{DeviceSpec, DriverKind, SiteSpec};
 use labkeeper_proto::v1;
-use labkeeper_raft::codec::levels::site_as_read_at;
+use labkeeper_raft::codec::levels::{required_level_of_site, site_as_read_at};
 
 /// Removes the generated keys above `level`, and returns a warning for each change.
 ///
@@ -30,25 +30,30 @@ pub(super) fn adapt(site: &mut SiteSpec, level: u32) -> Result<Vec<v1::SiteProbl
     Ok(warnings)
 }
 
-/// Fails with the first key of the highest level above `level`.
+/// Fails with a key of the highest level that the configuration needs, if that is above `level`.
 fn refuse_newer_keys(site: &SiteSpec, level: u32) -> Result<(), CliError> {
+    let needed = required_level_of_site(site)
+        .map_err(|error| CliError::failed(ErrorCode::LevelNeeded, error.to_string()))?;
+
     // Nodes before version 0.4 report no level, so they may have level 3.
-    let lowest = level.max(FeatureLevel::Three.number());
-
-    for &[below, needed] in FeatureLevel::ALL.array_windows().rev() {
-        if below.number() < lowest {
-            break;
-        }
-
-        let dropped = match [needed, below].map(|level| site_as_read_at(site, level)) {
-            [Ok(whole), Ok(remainder)] => first_changed_key(&whole, &remainder),
-            [Err(error), _] | [_, Err(error)] => Some(format!("the configuration ({error})")),
-        };
-        if let Some(key) = dropped {
-            return Err(level_needed(&key, needed));
-        }
+    if needed.level.number() <= level.max(FeatureLevel::Three.number()) {
+        return Ok(());
     }
-    Ok(())
+
+    // A diff does not show every stored field, such as an empty list.
+    let (record, field) = needed.field;
+    let key = first_key_of_level(site, needed.level)
+        .unwrap_or_else(|| format!("the setting {record}.{field}"));
+    Err(level_needed(&key, needed.level))
+}
+
+/// Returns the first key that a node of the previous level would read differently.
+fn first_key_of_level(site: &SiteSpec, level: FeatureLevel) -> Option<String> {
+    let previous = FeatureLevel::from_number(level.number() - 1)?;
+    let whole = site_as_read_at(site, level).ok()?;
+    let remainder = site_as_read_at(site, previous).ok()?;
+
+    first_changed_key(&whole, &remainder)
 }
 
 /// The key is older than level 4, but only Python actions could have it.

@@ -56,7 +56,7 @@ fn keys_of_a_device_need_their_levels() {
         ("setpoint_alarm = false", "setpoint_alarm", 4),
         (
             "alive = { tag = 'running', also = { tag = 'ready' } }",
-            "alive.also",
+            "alive.also.tag",
             5,
         ),
         (
@@ -81,8 +81,8 @@ fn keys_of_a_line_instrument_need_their_levels() {
         ("byte", "true", "u16", 6),
         ("matches", "'OPL'", "bool", 6),
         (
-            "instead",
-            "{ ask = 'B', when = [{ ask = 'M', expect = 'P' }] }",
+            "instead.ask",
+            "'B'\ninstead.when = [{ ask = 'M', expect = 'P' }]",
             "u16",
             6,
         ),
@@ -97,7 +97,7 @@ fn keys_of_notifications_need_their_levels() {
     for (key, value, level) in [
         ("repeat", "'1h'", 5),
         ("hours", "'Mon-Fri 08:00-18:00'", 5),
-        ("form", "true", 6),
+        ("form", "true\ntemplate = '{\"a\": \"b\"}'", 6),
     ] {
         let text = format!("{ROUTE}{key} = {value}");
         assert_needs_level(&text, &format!("notify.sms.{key}"), level);
@@ -115,4 +115,24 @@ tags = ['hall/plc/on']
 delay = '10s'";
 
     assert_needs_level(&format!("{PLC}{interlock}"), "interlocks.helium.delay", 6);
+}
+
+#[test]
+fn fields_that_no_diff_shows_need_their_levels() {
+    let driver = "[devices.source]
+segment = 'hall'
+driver = 'python'
+code = 'source 1.0.0'
+digest = '0123456789abcdef0123456789abcdef'
+class = 'Source'
+tags.x = { type = 'f64' }
+";
+    let empty_scope = format!("{driver}link = 'none'\noperates = []");
+    assert_needs_level(&empty_scope, "PythonOptions.operates", 6);
+
+    let gpib = format!("{driver}link = 'tcp://adapter:1234?gpib=5'");
+    assert_needs_level(&gpib, "PythonOptions.link_options", 4);
+
+    let hex_write = format!("{METER}type = 'u16'\naccess = 'rw'\nwrite = 'A {{value:04X}}'");
+    assert_needs_level(&hex_write, "Question.writes_hex", 5);
 }
