@@ -3,10 +3,10 @@
 //
 //   temp              its name, title or description, or its device's description contains "temp" (any case)
 //   cryo/*/outlet_?   its name matches the glob: * is any run of characters, ? is one
-//   segment:cryo      its segment is cryo
+//   segment:cryo      its name starts with cryo
 //   group:cooling     its device is in that group of the site file
 //   name:*temp*       its own name, without its device, matches
-//   owner:n1          its segment's owner is n1
+//   owner:n1          the name of its segment's owner starts with n1
 //   quality:bad       bad, uncertain, good, or stale
 //   alarm:unack       it has an unacknowledged alarm; `alarm:` alone matches any alarm
 

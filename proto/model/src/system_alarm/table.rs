@@ -100,7 +100,8 @@ system_alarms! {
     /// For five seconds, the segment's owner has been a node that [may not
     /// open](../guides/lab-areas.md) the device's address. The device is neither read nor written.
     ///
-    /// If the instrument has moved, correct the device's `attached_to`.
+    /// **Nothing makes the device safe, not even an interlock.** Start or undrain the node that the
+    /// text names. If the instrument has moved, correct the device's `attached_to`.
     ///
     /// If the text says that the address also belongs to another device, the owner reaches two
     /// areas that use it. Remove one of the segments from the node's `reach`, and restart the node.
@@ -814,6 +815,8 @@ system_alarms! {
     /// An interlock or a takeover policy has [switched outputs
     /// off](behaviour/commands.md#outputs-that-labkeeper-switches-off). The text names them, and the
     /// cause.
+    ///
+    /// First remove the cause, and reset the interlock if it is latched.
     SwitchedOff {
         name: "switched-off",
         subject: Device,
@@ -867,7 +870,7 @@ system_alarms! {
 
     /// The [restore of a preset](behaviour/presets.md#failures) has failed.
     ///
-    /// The Presets page shows the result of each row.
+    /// It may have written only some of its rows. The Presets page shows the result of each.
     RestoreFailed {
         name: "restore-failed",
         subject: Preset,
