@@ -385,9 +385,15 @@ impl Compactor {
 
         let chunks = self.samples.spans(&name)?.unwrap_or_default();
         let inputs = self.recorder.day_inputs(&name)?;
-        let mut stored =
-            self.recorder
-                .stored_chunks(Tier::Hours, &name.segment, name.day - 1..=name.day)?;
+
+        // Rollups are found by the day on which their chunk ends, whatever the name of its file.
+        let mut days = name.day - 1..=name.day;
+        for day in chunks.iter().map(|span| day_of(span.to_ms)) {
+            days = day.min(*days.start())..=day.max(*days.end());
+        }
+        let mut stored = self
+            .recorder
+            .stored_chunks(Tier::Hours, &name.segment, days)?;
         stored.retain(|(_, copy)| chunks.iter().any(|span| span.key() == copy.key()));
 
         let is_current = |span: &ChunkSpan| {

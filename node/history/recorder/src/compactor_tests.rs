@@ -571,3 +571,32 @@ fn listings_after_a_restart(days: u64) -> usize {
 fn start_lists_all_files_equally_often_for_a_short_and_a_long_history() {
     assert_eq!(listings_after_a_restart(3), listings_after_a_restart(40));
 }
+
+#[test]
+fn rollups_stay_current_if_a_chunk_ends_after_the_day_of_its_file() {
+    let mut node = TestNode::start(&SimulatedDisk::default(), 0).expect("disk space");
+    three_owners(&mut node);
+    let [samples, hours] = [(); 2].map(|()| SimulatedDisk::default());
+    let folders: [Box<dyn Folder>; 2] = [Box::new(samples), Box::new(hours.clone())];
+    let compactor = Compactor::open(node.recorder.clone(), folders).expect("readable");
+
+    // Another program may name a file after the day on which its chunk starts.
+    let head = node.recorder.head.read();
+    let last = head.chunks("cryo").and_then(|all| all.values().next_back());
+    let bytes = write_chunk("cryo", last.expect("a chunk")).expect("a file");
+    drop(head);
+    let store = &compactor.samples;
+    store.put("cryo", 0, &bytes, &[]).expect("disk space");
+
+    let [first, second] = [(); 2].map(|()| {
+        let name = store.files().into_keys().next().expect("a file");
+        let now_ms = at(3 * DAY).1.as_millis();
+        let rolled_up = compactor.roll_up(name, now_ms, &SegmentDays::new());
+        rolled_up.expect("disk space");
+        names(&hours)
+    });
+
+    // Each new file of rollups makes the round check its samples again, so it would never end.
+    assert_eq!(first.len(), 1);
+    assert_eq!(first, second);
+}
