@@ -1,7 +1,7 @@
 //! Folds steps into a summary, in which each value is weighted by the time for which it held. An
 //! interval of a trend, a rollup and the statistics of a period are all such summaries.
 
-use crate::rows::LastValue;
+use crate::rows::{LastValue, Rollup};
 use crate::steps::Step;
 use crate::stored_value::QualityByte;
 
@@ -18,8 +18,10 @@ pub(crate) struct Summary {
     /// The first usable number. The deviation is taken from the distances to it, so that a small
     /// variation of a large value keeps its digits.
     first: f64,
-    /// Most rollups do not store their last value.
-    pub(crate) last: Option<LastValue>,
+    /// The fields of [`Self::last`]. Copying them as one struct would double the time for a step.
+    last_number: f64,
+    last_quality: Option<QualityByte>,
+    is_last_imported: bool,
     /// How long a usable number was known.
     pub(crate) held_ms: f64,
     area: f64,
@@ -52,17 +54,21 @@ impl Summary {
             }
         };
 
-        let sample = LastValue {
-            number: value,
-            quality_byte,
-            is_imported: false,
+        let (last_number, last_quality, is_last_imported) = match step.rollup {
+            None => (value, Some(quality_byte), false),
+            Some(Rollup { last: None, .. }) => (f64::NAN, None, false),
+            Some(Rollup {
+                last: Some(last), ..
+            }) => (last.number, Some(last.quality_byte), last.is_imported),
         };
 
         Self {
             from_ms: step.from_ms,
             to_ms: step.to_ms,
             first: value,
-            last: step.rollup.map_or(Some(sample), |rollup| rollup.last),
+            last_number,
+            last_quality,
+            is_last_imported,
             held_ms,
             area: if held_ms > 0.0 { held_ms * value } else { 0.0 },
             distances: 0.0,
@@ -77,7 +83,9 @@ impl Summary {
     /// Adds the summary of later steps.
     pub(crate) fn append(&mut self, later: &Self) {
         self.to_ms = later.to_ms;
-        self.last = later.last;
+        self.last_number = later.last_number;
+        self.last_quality = later.last_quality;
+        self.is_last_imported = later.is_last_imported;
         self.min = self.min.min(later.min);
         self.max = self.max.max(later.max);
         self.worst = self.worst.worse(later.worst);
@@ -95,6 +103,15 @@ impl Summary {
         self.distances += later.distances + shift * later.held_ms;
         self.area += later.area;
         self.held_ms += later.held_ms;
+    }
+
+    /// Returns the value at the end. Most rollups do not store theirs.
+    pub(crate) fn last(&self) -> Option<LastValue> {
+        Some(LastValue {
+            number: self.last_number,
+            quality_byte: self.last_quality?,
+            is_imported: self.is_last_imported,
+        })
     }
 
     pub(crate) fn has_number(&self) -> bool {
@@ -130,7 +147,8 @@ pub(crate) fn summarize_intervals<'r>(
     let mut open: Option<Summary> = None;
     let mut interval = 0..0;
 
-    for mut rest in steps {
+    // A `for` loop is slower, because it resumes the iterator for each step.
+    steps.for_each(|mut rest| {
         loop {
             if !interval.contains(&rest.from_ms) {
                 summaries.extend(open.take());
@@ -152,7 +170,7 @@ pub(crate) fn summarize_intervals<'r>(
             }
             rest.from_ms = interval.end;
         }
-    }
+    });
 
     summaries.extend(open);
     summaries

@@ -117,7 +117,7 @@ pub fn roll_up(rows: &Rows, gaps: &[Gap], from_ms: i64, to_ms: i64, interval_ms:
             max: summary.max,
             held_ms: summary.held_ms,
             interval_ms,
-            last: summary.last.filter(|_| reaches_end),
+            last: summary.last().filter(|_| reaches_end),
             has_imports: false,
         };
 
