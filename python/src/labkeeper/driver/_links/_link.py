@@ -74,9 +74,12 @@ class Link:
     # The write guard, which may raise `WriteRefused`.
     _before_send: ClassVar[Callable[..., None]] = staticmethod(lambda _: None)
 
+    def __init__(self) -> None:
+        self._link_state = LinkState()
+
     @cached_property
     def _link_state(self) -> LinkState:
-        # A user's subclass need not call `__init__`.
+        """Creates the state of a subclass that does not call `__init__`."""
         return LinkState()
 
     def ask(self, line: str, *, timeout: float | None = None) -> str:
