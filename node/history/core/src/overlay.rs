@@ -18,7 +18,7 @@ use crate::rollup_overlay::{Extent, RollupOverlay, hours_outside_gaps};
 use crate::rows::Rows;
 use crate::stored_value::StoredValue;
 use crate::trend::HOUR_MS;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// Overlays imported parts, given in import order, on the runs and gaps of `from <= time < to`.
@@ -34,7 +34,7 @@ pub(crate) fn apply(
     }
 
     let mut open_gaps = GapSet::new(std::mem::take(gaps));
-    let outdated = outdated_hours(recorded, imported, &open_gaps);
+    let mut outdated = outdated_hours(recorded, imported, &open_gaps);
     let held_ms = held_since_ms(recorded.iter().chain(imported), from_ms);
 
     join_runs_by_unit(runs);
@@ -45,6 +45,13 @@ pub(crate) fn apply(
     for part in imported {
         let extent = cover_gaps(part, &mut open_gaps);
         overlay.begin_import(runs, part, &extent);
+
+        // A recording has no rollup before its first reading. An imported value would hold until then.
+        for &hour in &extent.overlapping_hours {
+            if overlay.first_rollup_ms(hour).is_none() && is_rolled_up(recorded, hour) {
+                outdated.insert(hour);
+            }
+        }
 
         // If a part ends before the range starts, only its last value can still be in effect.
         let since_ms = needed_since_ms(from_ms, held_ms, part.is_hourly);
@@ -88,6 +95,18 @@ pub(crate) fn apply(
     if runs.len() > 1 {
         *runs = sort_runs(std::mem::take(runs), imported);
     }
+}
+
+/// Returns whether a recording reaches into an hour, and is read from its hourly rollups.
+fn is_rolled_up(recorded: &[TagPart<'_>], hour: i64) -> bool {
+    let start_ms = hour * HOUR_MS;
+    let hourly = recorded.iter().filter(|part| part.is_hourly);
+
+    // A day's first chunk can start just before its midnight.
+    hourly.flat_map(chunks_with_tag).any(|chunk| {
+        let is_same_day = day_of(chunk.to_ms) == day_of(start_ms);
+        is_same_day && chunk.from_ms < start_ms + HOUR_MS && start_ms < chunk.to_ms
+    })
 }
 
 /// Leaves one run for each unit and type, so that an import finds all rows that it overlaps.
@@ -160,7 +179,15 @@ pub(crate) fn overlapping_hours(chunk: &ChunkInfo<'_>, gaps: &GapSet) -> Vec<i64
 
     let without_data = gaps.periods_within(period.clone());
     let without_data = without_data.iter().map(|gap| gap.start + 1..gap.end);
-    hours_outside_gaps(period, without_data.chain(chunk.pauses()))
+
+    // A pause that ends a value starts with its last sample, which holds into a recording there.
+    let pause_ends_ms: BTreeSet<i64> = chunk.pauses().map(|pause| pause.end).collect();
+    let without_last_sample = |pause: Range<i64>| {
+        let ends_value = pause.start > from_ms && !pause_ends_ms.contains(&pause.start);
+        pause.start + i64::from(ends_value)..pause.end
+    };
+    let pauses = chunk.pauses().map(without_last_sample);
+    hours_outside_gaps(period, without_data.chain(pauses))
 }
 
 /// Splits runs that are interleaved, so that each ends before the next one begins. Of two samples

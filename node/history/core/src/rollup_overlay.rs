@@ -143,7 +143,7 @@ impl RollupOverlay {
     }
 
     /// Returns when the first rollup of an hour starts.
-    fn first_rollup_ms(&self, hour: i64) -> Option<i64> {
+    pub(crate) fn first_rollup_ms(&self, hour: i64) -> Option<i64> {
         let of_hour = self.by_run.iter().filter_map(|run| run.hours.get(&hour));
         let layers = of_hour.flat_map(|rows| &rows.layers);
         layers.map(|layer| layer.from_ms).min()
