@@ -49,10 +49,7 @@ fn outdated_recordings(
         for (period, inputs) in &part.removed {
             let pieces = recorded.iter().flat_map(|part| &part.pieces);
             let hours = pieces.flat_map(|piece| corrected_hours(&piece.rows, gaps, period));
-
-            // The next day has another checksum. If the removal reaches it, it has its own period.
-            let is_same_day = |hour: &i64| day_of(hour * HOUR_MS) == day_of(period.end - 1);
-            expected.extend(hours.filter(is_same_day).map(|hour| (hour, *inputs)));
+            expected.extend(hours.map(|hour| (hour, *inputs)));
         }
     }
     if expected.is_empty() {
