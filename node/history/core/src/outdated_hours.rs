@@ -45,13 +45,8 @@ fn outdated_recordings(
             let hours = changed_hours(&chunk, gaps);
             expected.extend(hours.into_iter().map(|hour| (hour, chunk.span.inputs)));
         }
-
-        for (period, inputs) in &part.removed {
-            let pieces = recorded.iter().flat_map(|part| &part.pieces);
-            let hours = pieces.flat_map(|piece| corrected_hours(&piece.rows, gaps, period));
-            expected.extend(hours.map(|hour| (hour, *inputs)));
-        }
     }
+    expected.extend(removed_hours(recorded, imported, gaps));
     if expected.is_empty() {
         return BTreeSet::new();
     }
@@ -65,6 +60,33 @@ fn outdated_recordings(
     };
     let outdated = expected.into_iter().filter(is_outdated);
     outdated.map(|(hour, _)| hour).collect()
+}
+
+/// Returns the recorded hours that a removal has reached, each with the removal's checksum.
+fn removed_hours(
+    recorded: &[TagPart<'_>],
+    imported: &[TagPart<'_>],
+    gaps: &GapSet,
+) -> Vec<(i64, Inputs)> {
+    let all_removed = || imported.iter().flat_map(|part| &part.removed);
+    let keys_by_start: BTreeMap<_, _> = all_removed()
+        .map(|removed| (removed.period.start, removed.key))
+        .collect();
+
+    let mut hours = vec![];
+    for removed in all_removed() {
+        // Each day has its own checksum. If a removal goes on after midnight, only its period of
+        // the next day can tell whether that day's rollups know it.
+        let period = &removed.period;
+        let goes_on = keys_by_start.get(&period.end) > Some(&removed.key);
+        let is_own = |hour: &i64| !goes_on || hour * HOUR_MS < period.end;
+
+        for piece in recorded.iter().flat_map(|part| &part.pieces) {
+            let reached = corrected_hours(&piece.rows, gaps, period).filter(is_own);
+            hours.extend(reached.map(|hour| (hour, removed.inputs)));
+        }
+    }
+    hours
 }
 
 /// Returns the hours in which an import overlaps an earlier one whose rollups have other inputs.

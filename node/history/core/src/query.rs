@@ -14,6 +14,7 @@ use crate::head::Chunk;
 use crate::hourly::continue_rollups;
 use crate::overlay;
 use crate::record::{ChunkHeader, Loss, READ_ONLY_CAUSE};
+use crate::removal::RemovedTime;
 use crate::rows::Rows;
 use crate::setpoints::remove_repetitions;
 use crate::span::ChunkSpan;
@@ -80,9 +81,8 @@ pub struct TagPart<'c> {
     pub pieces: Vec<TagPiece<'c>>,
     /// Whether the source is a file of hourly rollups.
     pub is_hourly: bool,
-    /// The periods that were removed of chunks that had been built into rollups, each with the
-    /// checksum of the removal's own rollups.
-    pub removed: Vec<(Range<i64>, Option<u32>)>,
+    /// The periods that were removed of chunks that had been built into rollups.
+    pub removed: Vec<RemovedTime>,
 }
 
 /// The metadata of a chunk that a query for one tag needs.

@@ -19,8 +19,19 @@ use crate::rollup_overlay::hours_outside_gaps;
 use crate::rows::Rows;
 use crate::span::ChunkSpan;
 use crate::trend::HOUR_MS;
+use labkeeper_model::Epoch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+
+/// A period that one removal has taken of a chunk.
+#[derive(Clone, Debug)]
+pub struct RemovedTime {
+    pub(crate) period: Range<i64>,
+    /// The key of the removal's chunk. A later removal has a higher one.
+    pub(crate) key: (Epoch, u64),
+    /// The checksum of the removal's own rollups.
+    pub(crate) inputs: Option<u32>,
+}
 
 /// The removals of one tag by day, each with its chunk.
 #[derive(Debug, Default)]
@@ -115,7 +126,11 @@ impl<'c> Removals<'c> {
             for part in remaining.iter().filter(|_| is_in_rollups) {
                 let removed = part.start.max(period.from_ms)..part.end.min(period.to_ms);
                 if !removed.is_empty() {
-                    into.removed.push((removed, removal.inputs));
+                    into.removed.push(RemovedTime {
+                        period: removed,
+                        key: removal.key(),
+                        inputs: removal.inputs,
+                    });
                 }
             }
 
