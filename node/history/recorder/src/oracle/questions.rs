@@ -13,7 +13,7 @@ use labkeeper_history::wide::{Cell, WideTable};
 use labkeeper_history::wire;
 use labkeeper_parquet::HistoryFile;
 use rand::RngExt as _;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::ops::Range;
 
@@ -296,20 +296,22 @@ fn compare_trend(
 ) -> Result<(), String> {
     let actual = actual_trend(result, period, interval);
     let expected = expected_trend(slots, period, interval);
-    let mut unlike_both = None;
 
     for key in differences(&actual, &expected, TOLERANCE_SLOTS) {
         let (start, _) = *key;
         if exceptions.reach_into(&(start..start + interval)) {
             let mut units = actual.range((start, "")..(start + 1, ""));
             let is_good = units.all(|(_, totals)| totals.quality == "good");
-            let unlike_both: &BTreeSet<i64> = unlike_both.get_or_insert_with(|| {
-                let replaced = expected_trend(&exceptions.replaced, period, interval);
-                &starts_unlike(&actual, &expected) & &starts_unlike(&actual, &replaced)
-            });
 
             // A day can have both exact and replaced hours. Each of them is also asked by itself.
-            if !is_good || !unlike_both.contains(&start) || interval > HOUR {
+            if !is_good || interval > HOUR {
+                continue;
+            }
+
+            let asked = start.max(period.start)..(start + interval).min(period.end);
+            let is_answer = |slots: &[Slot]| agrees_in(&actual, slots, &asked, interval);
+            let replaced = || exceptions.replaced_until(start - start % HOUR);
+            if is_answer(slots) || replaced().iter().any(|slots| is_answer(slots)) {
                 continue;
             }
         }
@@ -320,10 +322,15 @@ fn compare_trend(
     Ok(())
 }
 
-/// Returns the first slots of the intervals that differ by more than a changed hour may.
-fn starts_unlike(actual: &Intervals<'_>, expected: &Intervals<'_>) -> BTreeSet<i64> {
-    let keys = differences(actual, expected, CHANGED_TOLERANCE_SLOTS);
-    keys.map(|(start, _)| *start).collect()
+/// Returns whether one interval differs from the slots by no more than a changed hour may.
+fn agrees_in(actual: &Intervals<'_>, slots: &[Slot], asked: &Range<i64>, interval: i64) -> bool {
+    let start = asked.start - asked.start % interval;
+    let units = actual.range((start, "")..(start + 1, ""));
+    let actual = units.map(|(key, totals)| (*key, *totals)).collect();
+
+    let expected = expected_trend(slots, asked, interval);
+    let mut keys = differences(&actual, &expected, CHANGED_TOLERANCE_SLOTS);
+    keys.next().is_none()
 }
 
 fn differences<'i>(

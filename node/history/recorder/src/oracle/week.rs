@@ -8,7 +8,6 @@ use crate::fixture::{TestNode, import, import_batch, stream};
 use crate::import::Batch;
 use labkeeper_disk::simulated::{CrashMode, SimulatedDisk};
 use labkeeper_history::StreamId;
-use labkeeper_history::files::Tier;
 use labkeeper_history::gap::GapReason;
 use labkeeper_history::import::{ImportBatch, RemovalBatch};
 use labkeeper_history::record::{
@@ -19,7 +18,6 @@ use labkeeper_model::{BadReason, NodeId, Quality, Value};
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom as _;
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -48,8 +46,6 @@ pub(super) struct Week {
     disks: [SimulatedDisk; 2],
     compactor: Compactor,
     keep_days: i64,
-    /// The days before `keep` of which the last compaction has left no recorded samples.
-    expired_days: BTreeSet<i64>,
     /// Whether imports and removals may change expired hours.
     may_replace: bool,
     unit: &'static str,
@@ -107,7 +103,6 @@ impl Week {
             disks,
             compactor,
             keep_days,
-            expired_days: BTreeSet::new(),
             may_replace,
             unit: "K",
             epoch: 0,
@@ -178,12 +173,6 @@ impl Week {
         self.compactor
             .round(self.now * SLOT_MS, retention, true)
             .expect("disk space");
-
-        // A day outlasts `keep` while an import or a removal of that day is in no file yet.
-        let samples = self.node.recorder.store(Tier::Samples).expect("a store");
-        self.expired_days = (START / DAY..self.kept_since() / DAY)
-            .filter(|&day| samples.files_of("cryo", day..day + 1).is_empty())
-            .collect();
 
         // Without any memory, a node would also drop the chunks that are in no file yet.
         let mut head = self.node.recorder.head.write();
@@ -409,7 +398,7 @@ impl Week {
     /// Notes which expired hours of a period have imports over their recorded samples.
     fn note_change(&mut self, tag: usize, period: Range<i64>) {
         let expired = period.start..period.end.min(self.kept_since());
-        self.changed_hours[tag].add(&self.references[tag], expired, &self.expired_days);
+        self.changed_hours[tag].add(&self.references[tag], expired);
     }
 
     /// Draws a period around an imported sample.
