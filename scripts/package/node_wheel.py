@@ -27,6 +27,7 @@ Metadata-Version: 2.4
 Name: labkeeper-node
 Version: {version}
 Summary: The program of Labkeeper, a fault-tolerant lab control system: node, web UI, demo and command line
+Project-URL: Source, https://github.com/labkeeper/labkeeper
 License-Expression: MIT OR Apache-2.0
 License-File: LICENSE-APACHE
 License-File: LICENSE-MIT
