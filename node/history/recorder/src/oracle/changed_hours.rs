@@ -60,6 +60,16 @@ impl ChangedHours {
         self.0.extend(corrected.map(|slot| slot - slot % HOUR));
     }
 
+    /// Adds the last hour of a recording that ends at an imported sample. The recording includes that
+    /// millisecond, and its rollup does not show whether it had a sample there.
+    pub(super) fn add_sample(&mut self, reference: &Reference, slot: i64) {
+        let last = slot - 1;
+        let recorded = &reference.recorded_slots;
+        if recorded.contains(&last) && !recorded.contains(&slot) {
+            self.0.insert(last - last % HOUR);
+        }
+    }
+
     pub(super) fn exceptions(&self, reference: &Reference, now: i64) -> Exceptions {
         // An inexact value holds into the next hour, and on until a good reading.
         let mut hours = BTreeSet::new();

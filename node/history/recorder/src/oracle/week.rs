@@ -521,6 +521,9 @@ impl Week {
             let held_since =
                 previous.filter(|previous| (0..=holds[tag]).contains(&(slot - previous)));
             self.note_change(tag, held_since.unwrap_or(slot)..slot + 1);
+            if slot < self.kept_since() {
+                self.changed_hours[tag].add_sample(&self.references[tag], slot);
+            }
             samples.push(sample(tag, slot, reading));
         }
 
