@@ -64,6 +64,12 @@ pub async fn import_file(
     {
         warnings.push(format!("{tag}: this import replaces {samples} samples and {rollups} hourly rollups of earlier imports"));
     }
+    let hours_kept: u64 = removal.tags.iter().map(|tag| tag.hours_kept).sum();
+    if hours_kept > 0 {
+        warnings.push(format!(
+            "{hours_kept} hourly rollups keep imported values, because the recorded samples under them have expired"
+        ));
+    }
     if !removal.sinks.is_empty() {
         let names = removal.sinks.join(", ");
         warnings.push(format!("these sinks keep the removed rows: {names}"));
