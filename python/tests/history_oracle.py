@@ -39,9 +39,15 @@ class Reference:
     sent: dict = field(default_factory=dict)
 
     def add_import(self, numbers):
-        """Adds a column of a file. A value holds for ten usual intervals, or for an hour."""
+        """Adds a column of a file. A value holds for ten usual intervals, or for an hour.
+
+        A column that only corrects recorded samples fills no gap of more than a minute.
+        """
         pairs = list(itertools.pairwise(numbers))
         hold = max(HOUR, 10 * statistics.median_high(b - a for a, b in pairs))
+        if numbers.keys() <= self.recorded.keys():
+            hold = MINUTE
+
         for earlier, later in pairs:
             if later - earlier <= hold:
                 self.imported_slots.update(range(earlier, later))

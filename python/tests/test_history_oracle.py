@@ -39,7 +39,17 @@ START = round(slot_of("2026-03-27T00:00Z"))
 DAYS = range(START, START + 4 * DAY)
 KEEP_DAYS = 10
 # Each tag is named for what happens to it.
-TAGS = ["plain", "logged", "unplugged", "corrected", "filled", "removed", "renamed", "rescaled"]
+TAGS = [
+    "plain",
+    "logged",
+    "unplugged",
+    "corrected",
+    "spiked",
+    "filled",
+    "removed",
+    "renamed",
+    "rescaled",
+]
 # Periods can differ from whole slots by some milliseconds, which moves a mean of up to 1000.
 TOLERANCE = 0.5
 
@@ -113,6 +123,10 @@ class Lab:
         first = self.random.randrange(1000)
         spike = list(self.references["corrected"].recorded)[first : first + 40]
         self.load({"corrected": dict.fromkeys(spike, 4.0)})
+
+        # The gap lies between these two.
+        recorded = list(self.references["spiked"].recorded)
+        self.load({"spiked": dict.fromkeys([recorded[first], recorded[-first - 1]], 4.0)})
 
         bad = self.references["filled"].recorded
         spare = self.draw_column(self.outage)
@@ -397,6 +411,7 @@ def test_the_comparison_finds_the_faults_of_0_5(tmp_path):
         "samples outside the period count": ("plain", "trend", "kept"),
         "a mean passes as a reading": ("plain", "wide", "expired"),
         "a correction is lost at expiry": ("corrected", "hours", "expired"),
+        "two corrections hide a gap": ("spiked", "statistics", "kept"),
         "an import cannot be taken back": ("removed", "samples", "kept"),
         "a filled outage has no values": ("filled", "wide", "kept"),
     }

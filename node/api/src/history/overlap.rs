@@ -146,6 +146,7 @@ impl History {
                 .map(|header| format!("{}/{}", batch.segment, header.tag));
             let skipped_by_tag = names.zip(counts).filter(|(_, count)| *count > 0).collect();
 
+            overlap.limit_holds(&mut batch);
             remove(&mut batch.samples, &overlap.skipped);
             remove(&mut rollups, &overlap.skipped);
             Ok(ComparedBatch {

@@ -42,6 +42,12 @@ pub fn replaced_time(measured: &QueryResult, sample: &TagSample) -> Option<i64> 
         .then_some(rows.time_ms[row])
 }
 
+/// Returns whether a sample was measured at exactly this time. It may be a bad one.
+pub fn has_sample_at(measured: &QueryResult, time_ms: i64) -> bool {
+    row_at(measured, time_ms)
+        .is_some_and(|(rows, row)| rows.time_ms[row] == time_ms && !rows.rollups.contains_key(&row))
+}
+
 /// Counts the `earlier` samples that lie between new ones. The times of those are sorted.
 pub fn count_between(earlier: &[TagPart<'_>], new_ms: &[i64]) -> usize {
     let is_between = |place: usize| 0 < place && place < new_ms.len();

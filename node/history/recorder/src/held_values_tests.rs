@@ -2,7 +2,9 @@
 
 use crate::compactor::{Compactor, Retention};
 use crate::file_store::FileStore;
-use crate::fixture::{ALL, TestNode, at, import, import_batch, level, offer, site, stream};
+use crate::fixture::{
+    ALL, TestNode, at, import, import_batch, level, offer, record_seconds, site, stream,
+};
 use crate::former_names::QueriedTag;
 use crate::import_overlap::{CompareError, ImportComparison, Keep, Overlap};
 use crate::query::QueryOptions;
@@ -196,6 +198,14 @@ fn value_between_two_files_counts_once_in_a_short_interval() {
 
 /// Compares a batch with the history, as for `keep_existing`.
 fn compare(node: &TestNode, batch: ImportBatch) -> Result<Overlap, CompareError> {
+    compare_keeping(node, &batch, Keep::Everything)
+}
+
+fn compare_keeping(
+    node: &TestNode,
+    batch: &ImportBatch,
+    keep: Keep,
+) -> Result<Overlap, CompareError> {
     let tag = QueriedTag {
         series: level(),
         unit: batch.tags[0].unit.clone(),
@@ -206,7 +216,7 @@ fn compare(node: &TestNode, batch: ImportBatch) -> Result<Overlap, CompareError>
         tags: &[tag],
         samples: &batch.samples,
         interval_ms: 1,
-        keep: Keep::Everything,
+        keep,
         is_restore: false,
         context: context(),
         rows_max: usize::MAX,
@@ -234,6 +244,42 @@ fn keep_existing_leaves_out_the_last_sample_of_a_rollup() {
     assert_eq!(skipped(&[0, 900, 1_800]), [0, 1]);
     assert_eq!(skipped(&[900, 1_800]), [0]);
     assert!(skipped(&[1_800, 2_700]).is_empty());
+}
+
+/// Records for 20 seconds before and after an outage of three days. Imports two samples with a long
+/// hold, and returns whether the outage is still a gap.
+fn outage_stays_after_import(seconds: [u64; 2]) -> bool {
+    let disks = Disks::default();
+    let mut node = TestNode::start(&disks.samples, DAY).expect("disk space");
+    for (epoch, start) in [(1, DAY), (2, 4 * DAY)] {
+        let recording = node.record(epoch, start);
+        record_seconds(&mut node, &recording, start + 1..start + 20);
+        drop(recording);
+        node.round(start + 21);
+    }
+    disks.compact(&node, 4 * DAY + 700, 400);
+
+    let mut batch = import_batch(seconds.map(|second| (second, 4.2)).into_iter());
+    batch.hold_ms = 30 * DAY_MS;
+    let overlap = compare_keeping(&node, &batch, Keep::Rollups).expect("few rows");
+    overlap.limit_holds(&mut batch);
+    import(&mut node, 5 * DAY, batch);
+
+    let outage = 2 * DAY_MS..3 * DAY_MS;
+    let history = node
+        .recorder
+        .query(&level(), outage.start, outage.end, &context(), ALL);
+    history.expect("few rows").is_gap(outage)
+}
+
+#[test]
+fn corrections_of_two_spikes_leave_the_outage_between_them() {
+    assert!(outage_stays_after_import([DAY + 5, 4 * DAY + 5]));
+}
+
+#[test]
+fn sparse_import_with_a_time_of_its_own_fills_an_outage() {
+    assert!(!outage_stays_after_import([DAY + 5, 4 * DAY - 5]));
 }
 
 /// Returns the last sample of the first day in `quarters(450, _)`, with another value.
