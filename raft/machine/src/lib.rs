@@ -141,14 +141,10 @@ pub struct Machine {
     site: Arc<SiteSpec>,
     site_history: site::versions::SiteHistory,
     nodes: cluster::nodes::Nodes,
-    /// Includes removed segments: if a segment came back with a smaller epoch, a stale owner would
-    /// pass the fence.
-    ownerships: BTreeMap<String, Ownership>,
+    ownerships: ownership::table::Ownerships,
     sessions: ownership::session::Sessions,
     reach: ownership::reach::Reach,
     paths: ownership::paths::Paths,
-    /// The node that opens the local ports of each segment, unless a device names others.
-    port_hosts: BTreeMap<Name, Name>,
     /// Oldest first.
     takeovers: VecDeque<Arc<TakeoverRecord>>,
     holds: BTreeMap<TagPath, Hold>,
@@ -203,7 +199,8 @@ impl Machine {
             self.record_quorum_loss(since, &mut effects);
         }
 
-        self.record_port_hosts(&effects);
+        self.ownerships
+            .record_port_hosts(&self.context(), &self.nodes, &mut self.audit, &effects);
         self.update_restores(&mut effects);
         self.update_run_queues(&mut effects);
         self.update_outages(&mut effects);
@@ -290,7 +287,8 @@ impl Machine {
                 self.open_session(node, after, terms, effects)
             }
             LogCommand::RenewSession { node, session, seq } => {
-                self.renew_session(node, session, seq, effects)
+                self.sessions
+                    .renew(&self.context(), &self.nodes, node, session, seq, effects)
             }
             LogCommand::ExpireSession { node, session, seq } => {
                 Ok(self.expire_session(node, session, seq, effects))

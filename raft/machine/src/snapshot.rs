@@ -14,6 +14,7 @@ use crate::commands::CommandTable;
 use crate::ownership::paths::Paths;
 use crate::ownership::reach::Reach;
 use crate::ownership::session::Sessions;
+use crate::ownership::table::Ownerships;
 use crate::site::versions::SiteHistory;
 use crate::{Dump, Machine, ViolationLog};
 use std::sync::Arc;
@@ -35,14 +36,14 @@ impl Machine {
             site_version: self.site_history.version(),
             site_versions: self.site_history.recent().clone(),
             nodes: self.nodes.by_id().clone(),
-            ownerships: self.ownerships.clone(),
+            ownerships: self.ownerships.by_segment().clone(),
             sessions: self.sessions.by_node().clone(),
             last_session: self.sessions.last_id(),
             draining: self.nodes.draining().clone(),
             allowed_voters: self.nodes.allowed_voters().clone(),
             reach_reports: self.reach.reports().clone(),
             path_reports: self.paths.reports().clone(),
-            port_hosts: self.port_hosts.clone(),
+            port_hosts: self.ownerships.port_hosts().clone(),
             cooldowns: self.reach.cooldowns().clone(),
             takeovers: self.takeovers.iter().map(Arc::clone).collect(),
             holds: self.holds.clone(),
@@ -87,11 +88,10 @@ impl Machine {
             site: dump.site,
             site_history: SiteHistory::restore(dump.site_version, dump.site_versions),
             nodes: Nodes::restore(dump.nodes, dump.draining, dump.allowed_voters),
-            ownerships: dump.ownerships,
+            ownerships: Ownerships::restore(dump.ownerships, dump.port_hosts),
             sessions: Sessions::restore(dump.sessions, dump.last_session),
             reach: Reach::restore(dump.reach_reports, dump.cooldowns),
             paths: Paths::restore(dump.path_reports),
-            port_hosts: dump.port_hosts,
             takeovers: dump.takeovers.into(),
             holds: dump.holds,
             drifts: dump.drifts,

@@ -58,15 +58,7 @@ impl Machine {
     /// released it, and keeps its epoch forever. An assignment without a session is shown as
     /// unowned.
     pub fn ownership(&self, segment: &str) -> Ownership {
-        let stored = self.stored_ownership(segment);
-        if stored.session == SessionId(0) {
-            Ownership {
-                owner: None,
-                ..stored
-            }
-        } else {
-            stored
-        }
+        self.ownerships.effective(segment)
     }
 
     /// Returns whether a node owns a configured segment under this session and this epoch. To
@@ -79,7 +71,7 @@ impl Machine {
         segment: &str,
         epoch: Epoch,
     ) -> bool {
-        let ownership = self.stored_ownership(segment);
+        let ownership = self.ownerships.stored(segment);
         session != SessionId(0)
             && (ownership.owner, ownership.session, ownership.epoch) == (Some(node), session, epoch)
             && self.sessions.require_live(node, session).is_ok()
@@ -89,15 +81,7 @@ impl Machine {
     /// Returns the segments that a node owns and should release, with their epochs. Each has a
     /// planned successor or was removed from the site.
     pub fn segments_to_release(&self, node: NodeId) -> Vec<(String, Epoch)> {
-        let owned = self.ownerships.iter().filter(|(_, ownership)| {
-            ownership.owner == Some(node) && ownership.session != SessionId(0)
-        });
-        let to_release = owned.filter(|(segment, ownership)| {
-            ownership.successor.is_some() || !self.has_segment(segment)
-        });
-        to_release
-            .map(|(segment, ownership)| (segment.clone(), ownership.epoch))
-            .collect()
+        self.ownerships.segments_to_release(&self.site, node)
     }
 
     /// Returns the ownership of each configured segment, ordered by segment name.
@@ -128,11 +112,11 @@ impl Machine {
     pub fn placement(&self, segment: &str) -> Option<Placement> {
         let (name, _) = self.site.segments.get_key_value(segment)?;
         let ownership = self.ownership(segment);
-        let loads = NodeLoads::of(self);
+        let loads = NodeLoads::of(&self.site, &self.ownerships);
         let decision = self.placement_decision(name, ownership, &loads);
         let candidates = candidates(&self.placement_input(name, ownership, &loads));
 
-        let choice = String::from(self.owner_name(decision.choice));
+        let choice = String::from(self.nodes.owner_name(decision.choice));
         let summary = match (ownership.owner, decision.choice, decision.cause) {
             (None, None, _) => format!("no node can own {segment}"),
             (None, Some(_), _) => format!("{segment} has no owner and goes to {choice}"),
@@ -154,13 +138,13 @@ impl Machine {
     /// alone changes a placement. Returns `None` if there is no such time. It is due at once if work
     /// that delayed a return has ended. Visits every segment and every node.
     pub fn next_placement_review(&self) -> Option<Timestamp> {
-        if self.is_sessionless() {
+        if self.sessions.is_sessionless() {
             return None;
         }
 
-        let loads = NodeLoads::of(self);
+        let loads = NodeLoads::of(&self.site, &self.ownerships);
         let due = self.site.segments.keys().filter_map(|segment| {
-            let ownership = self.stored_ownership(segment.as_str());
+            let ownership = self.ownerships.stored(segment.as_str());
             let decision = self.placement_decision(segment, ownership, &loads);
             let is_settled = decision.choice == ownership.successor.or(ownership.owner);
             if is_settled {
@@ -267,7 +251,7 @@ impl Machine {
             }
 
             if let Some(record) = self.commands.get(id)
-                && self.stored_ownership(record.tag.segment()).owner.is_none()
+                && self.ownerships.stored(record.tag.segment()).owner.is_none()
             {
                 let expiry = self.expiry_time(record);
                 earliest = Some(earliest.map_or(expiry, |earliest| earliest.min(expiry)));

@@ -141,11 +141,11 @@ impl StateChecker<'_> {
 
     fn ownerships(&mut self) {
         let machine = self.machine;
-        if machine.is_sessionless() {
+        if machine.sessions.is_sessionless() {
             return;
         }
 
-        for (segment, ownership) in &machine.ownerships {
+        for (segment, ownership) in machine.ownerships.by_segment() {
             let session = ownership
                 .owner
                 .and_then(|owner| machine.sessions.get(owner))
@@ -171,7 +171,7 @@ impl StateChecker<'_> {
         }
 
         for segment in machine.site.segments.keys() {
-            let unowned = machine.stored_ownership(segment.as_str()).owner.is_none();
+            let unowned = machine.ownerships.stored(segment.as_str()).owner.is_none();
             let usable = machine
                 .nodes
                 .ids()

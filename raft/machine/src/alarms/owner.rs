@@ -49,7 +49,8 @@ impl Machine {
         reports: Vec<SystemReport>,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
-        self.require_owner(node, segment, epoch)?;
+        self.ownerships
+            .require_owner(&self.nodes, node, segment, epoch)?;
         if reports.len() > OWNER_REPORTS_MAX {
             return Err(Rejection::new(
                 ErrorCode::BadRequest,

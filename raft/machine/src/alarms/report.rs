@@ -83,7 +83,10 @@ impl Machine {
             ));
         }
 
-        let is_owner = self.require_owner(node, segment, epoch).is_ok();
+        let is_owner = self
+            .ownerships
+            .require_owner(&self.nodes, node, segment, epoch)
+            .is_ok();
         let mut refused: u32 = 0;
         for report in reports {
             if is_owner

@@ -206,7 +206,7 @@ impl Machine {
             self.clear_orphaned_alarms(SystemAlarm::NodeLost, effects);
             self.update_exposure_alarm(effects);
         }
-        if owners_changed && !self.is_sessionless() {
+        if owners_changed && !self.sessions.is_sessionless() {
             self.update_no_owner_alarms(effects);
         }
         if owners_changed && self.feature_level.has_alarm(SystemAlarm::NotAttached) {
@@ -250,7 +250,7 @@ impl Machine {
             .segments
             .keys()
             .map(|segment| {
-                let owner = self.stored_ownership(segment.as_str()).owner;
+                let owner = self.ownerships.stored(segment.as_str()).owner;
                 (segment.clone(), owner.is_none())
             })
             .collect();
@@ -297,7 +297,7 @@ impl Machine {
     pub(super) fn mark_unowned_alarms_bad(&mut self, effects: &mut Vec<Effect>) {
         let is_unowned = |segment: &&Name| {
             let no_owner_alarm = self.alarms.get(&SystemAlarm::NoOwner.id(segment));
-            self.stored_ownership(segment.as_str()).owner.is_none()
+            self.ownerships.stored(segment.as_str()).owner.is_none()
                 && no_owner_alarm.is_some_and(|alarm| alarm.condition.is_active())
         };
 

@@ -99,6 +99,10 @@ impl Nodes {
             .map_or_else(|| format!("node {id}"), |node| node.name.to_string())
     }
 
+    pub(crate) fn owner_name(&self, owner: Option<NodeId>) -> Message {
+        owner.map_or_else(|| msg!(no_owner), |id| self.name(id).into())
+    }
+
     pub(crate) fn by_name(&self, name: &str) -> Option<(NodeId, &NodeInfo)> {
         self.iter()
             .find(|(_, node)| node.name.as_str() == name)

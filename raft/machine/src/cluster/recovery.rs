@@ -137,7 +137,8 @@ impl Machine {
 
         let effects = &mut vec![Effect::NodesChanged];
         // If this raises the level, the former owners still show where the local ports are.
-        self.record_port_hosts(effects);
+        self.ownerships
+            .record_port_hosts(&self.context(), &self.nodes, &mut self.audit, effects);
         self.remove_all_nodes(effects);
         self.nodes.insert(NodeId(self.applied), node);
         if level_before < FeatureLevel::Six && level >= FeatureLevel::Six {
@@ -184,10 +185,7 @@ impl Machine {
             self.close_session(node, TakeoverCause::SessionExpired, effects);
         }
 
-        let min_epoch = self.min_epoch();
-        for ownership in self.ownerships.values_mut() {
-            ownership.epoch = ownership.epoch.max(min_epoch);
-        }
+        self.ownerships.raise_all_epochs(self.min_epoch());
 
         self.clear_node_reported_alarms(effects);
     }
@@ -248,7 +246,7 @@ impl Machine {
                 .is_some_and(|heartbeat| heartbeat.tag.as_str() == path.tag());
             let can_be_forced = tag.safe.is_some() || tag.safe_action_value().is_some();
             if is_heartbeat || can_be_forced || self.setpoints.contains_key(&path) {
-                let epoch = self.stored_ownership(path.segment()).epoch;
+                let epoch = self.ownerships.stored(path.segment()).epoch;
                 self.holds.insert(
                     path,
                     Hold {

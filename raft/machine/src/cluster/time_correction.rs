@@ -161,7 +161,7 @@ impl Machine {
         }
 
         let running = self.commands.all_outstanding().find(|record| {
-            let ownership = self.stored_ownership(record.tag.segment());
+            let ownership = self.ownerships.stored(record.tag.segment());
             let is_owned =
                 ownership.owner.is_some() && record.dispatched_epoch == Some(ownership.epoch);
             record.kind == CommandKind::Action
@@ -280,7 +280,7 @@ impl Machine {
 
     fn restart_epochs(&mut self, step: TimeStep, effects: &mut Vec<Effect>) {
         for segment in self.site.segments.keys().cloned().collect::<Vec<_>>() {
-            if let Some(owner) = self.stored_ownership(segment.as_str()).owner {
+            if let Some(owner) = self.ownerships.stored(segment.as_str()).owner {
                 self.grant(
                     segment.as_str(),
                     Some(owner),
@@ -298,17 +298,7 @@ impl Machine {
 
     fn adjust_ownership(&mut self, step: TimeStep) {
         self.sessions.correct_times(step);
-
-        for ownership in self.ownerships.values_mut() {
-            step.adjust_timer(&mut ownership.since);
-            step.adjust_timers(
-                ownership
-                    .vacancy
-                    .iter_mut()
-                    .flat_map(|vacancy| [&mut vacancy.last_renewal, &mut vacancy.since]),
-            );
-        }
-
+        self.ownerships.correct_times(step);
         self.reach.correct_times(step);
 
         step.adjust_dates(self.holds.values_mut().map(|hold| &mut hold.since));

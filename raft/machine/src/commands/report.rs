@@ -54,7 +54,7 @@ impl Machine {
             return false;
         };
 
-        let ownership = self.stored_ownership(record.tag.segment());
+        let ownership = self.ownerships.stored(record.tag.segment());
         let is_from_owner = ownership.owner == Some(node) && ownership.epoch == report.epoch;
         // Only the owner knows whether a running action has stopped or has ended first. So it may
         // report a cancellation, but only one that was requested.
@@ -157,7 +157,7 @@ impl Machine {
         };
 
         let segment = record.tag.segment();
-        let ownership = self.stored_ownership(segment);
+        let ownership = self.ownerships.stored(segment);
         if ownership.owner.is_some() || self.time < self.expiry_time(record) {
             return;
         }

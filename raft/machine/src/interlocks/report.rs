@@ -50,7 +50,8 @@ impl Machine {
         // A switch-off has happened even if its owner has lost the segment before it could say so.
         let needs_no_owner = report.has_only_switch_offs() && self.nodes.contains(node);
         if !needs_no_owner {
-            self.require_owner(node, segment, epoch)?;
+            self.ownerships
+                .require_owner(&self.nodes, node, segment, epoch)?;
         }
 
         let site = Arc::clone(&self.site);

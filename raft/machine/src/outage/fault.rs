@@ -116,7 +116,7 @@ impl Machine {
     /// Half a lease is longer than the interval of renewals. It ends before an owner that is cut
     /// off writes its safe values.
     fn is_owner_silent(&self, segment: &str) -> bool {
-        let owner = self.stored_ownership(segment).owner;
+        let owner = self.ownerships.stored(segment).owner;
         let Some(session) = owner.and_then(|owner| self.sessions.get(owner)) else {
             return true;
         };

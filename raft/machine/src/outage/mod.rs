@@ -430,7 +430,8 @@ impl Machine {
 
     fn has_lease_at(&self, segment: &str, time: Timestamp) -> bool {
         let session = self
-            .stored_ownership(segment)
+            .ownerships
+            .stored(segment)
             .owner
             .and_then(|owner| self.sessions.get(owner));
         session.is_some_and(|session| time <= session.renewed.saturating_add(session.terms.lease))

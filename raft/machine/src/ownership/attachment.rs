@@ -13,35 +13,31 @@
 use super::placement::UnopenedShare;
 use super::reaches;
 use crate::Machine;
-use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::cluster::feature_level::FeatureLevel;
+use crate::cluster::nodes::Nodes;
+use crate::context::Context;
 use crate::interlocks::Verdict;
 use crate::log_command::NodeInfo;
+use crate::ownership::table::Ownerships;
 use crate::reply::Effect;
 use labkeeper_model::site::{DeviceSpec, DevicesByAddress, PythonLink, SiteSpec, reused_addresses};
 use labkeeper_model::{Message, Name, NodeId, SystemAlarm, msg};
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
 /// The devices of one segment that a node may not open, each with the reason.
 pub type Unopened = BTreeMap<Name, Message>;
 
-impl Machine {
-    /// Returns the devices of a segment that a node may not open. Visits all devices.
-    pub fn unopened_devices(&self, node: NodeId, segment: &str) -> Unopened {
-        self.unopened_by_node(&self.site, segment)
-            .remove(&node)
-            .unwrap_or_default()
-    }
-
+impl Ownerships {
     /// Returns the unopened devices of each node that reaches a segment of `site`, and has any.
-    pub(crate) fn unopened_by_node(
+    pub(super) fn unopened_by_node(
         &self,
+        level: FeatureLevel,
+        nodes: &Nodes,
         site: &SiteSpec,
         segment: &str,
     ) -> BTreeMap<NodeId, Unopened> {
         let mut by_node: BTreeMap<NodeId, Unopened> = BTreeMap::new();
-        if self.feature_level < FeatureLevel::Six {
+        if level < FeatureLevel::Six {
             return by_node;
         }
 
@@ -52,15 +48,98 @@ impl Machine {
         });
 
         for (name, device) in restricted {
-            for (id, node) in self.nodes.iter() {
+            for (id, node) in nodes.iter() {
                 if reaches(node, &device.segment)
-                    && let Some(reason) = self.refusal(site, node, device, &reused)
+                    && let Some(reason) = self.refusal(nodes, site, node, device, &reused)
                 {
                     by_node.entry(*id).or_default().insert(name.clone(), reason);
                 }
             }
         }
         by_node
+    }
+
+    /// Returns why a node may not open the address of a device. Visits all devices.
+    fn opening_refusal(
+        &self,
+        context: &Context,
+        nodes: &Nodes,
+        node: NodeId,
+        device: &DeviceSpec,
+    ) -> Option<Message> {
+        if context.feature_level < FeatureLevel::Six {
+            return None;
+        }
+
+        // A bus outlives the removal of its node or its segment by a moment.
+        let has_lost_host =
+            device.is_attached() && self.hosts_of(nodes, &context.site, device).is_empty();
+        let Some(node) = nodes.get(node).filter(|_| !has_lost_host) else {
+            return Some(msg!(host_was_removed, device.address));
+        };
+
+        let users = context.site.devices.iter();
+        let users = users.filter(|(_, other)| other.address == device.address);
+        let reused = reused_addresses(users);
+        self.refusal(nodes, &context.site, node, device, &reused)
+    }
+
+    fn refusal(
+        &self,
+        nodes: &Nodes,
+        site: &SiteSpec,
+        node: &NodeInfo,
+        device: &DeviceSpec,
+        reused: &DevicesByAddress<'_>,
+    ) -> Option<Message> {
+        let hosts = self.hosts_of(nodes, site, device);
+        if !hosts.is_empty() && !hosts.contains(&node.name) {
+            return Some(msg!(attached_elsewhere, device.address, list(hosts)));
+        }
+
+        let users = reused.get(device.address.as_str())?;
+        let (other, _) = users.iter().find(|(_, other)| {
+            other.segment != device.segment && self.is_host_of(nodes, site, node, other)
+        })?;
+        Some(msg!(address_is_ambiguous, device.address, other))
+    }
+
+    /// Returns whether the address of a device of `site` leads to that device from a node.
+    pub(super) fn is_host_of(
+        &self,
+        nodes: &Nodes,
+        site: &SiteSpec,
+        node: &NodeInfo,
+        device: &DeviceSpec,
+    ) -> bool {
+        let hosts = self.hosts_of(nodes, site, device);
+        reaches(node, &device.segment) && (hosts.is_empty() || hosts.contains(&node.name))
+    }
+
+    /// Returns the nodes that a device of `site` is attached to. It is empty if any node may open
+    /// the address.
+    pub(super) fn hosts_of<'a>(
+        &'a self,
+        nodes: &'a Nodes,
+        site: &'a SiteSpec,
+        device: &'a DeviceSpec,
+    ) -> &'a [Name] {
+        if !device.attached_to.is_empty() || !device.has_local_port() {
+            return &device.attached_to;
+        }
+
+        self.port_host(nodes, site, &device.segment)
+            .map_or(&[], std::slice::from_ref)
+    }
+}
+
+impl Machine {
+    /// Returns the devices of a segment that a node may not open. Visits all devices.
+    pub fn unopened_devices(&self, node: NodeId, segment: &str) -> Unopened {
+        self.ownerships
+            .unopened_by_node(self.feature_level, &self.nodes, &self.site, segment)
+            .remove(&node)
+            .unwrap_or_default()
     }
 
     /// Weighs a node's unopened devices for placement.
@@ -100,117 +179,18 @@ impl Machine {
 
     /// Returns why a node may not open the address of a device. Visits all devices.
     pub fn opening_refusal(&self, node: NodeId, device: &DeviceSpec) -> Option<Message> {
-        if self.feature_level < FeatureLevel::Six {
-            return None;
-        }
-
-        // A bus outlives the removal of its node or its segment by a moment.
-        let has_lost_host = device.is_attached() && self.hosts_of(&self.site, device).is_empty();
-        let Some(node) = self.nodes.get(node).filter(|_| !has_lost_host) else {
-            return Some(msg!(host_was_removed, device.address));
-        };
-
-        let users = self.site.devices.iter();
-        let users = users.filter(|(_, other)| other.address == device.address);
-        let reused = reused_addresses(users);
-        self.refusal(&self.site, node, device, &reused)
-    }
-
-    fn refusal(
-        &self,
-        site: &SiteSpec,
-        node: &NodeInfo,
-        device: &DeviceSpec,
-        reused: &DevicesByAddress<'_>,
-    ) -> Option<Message> {
-        let hosts = self.hosts_of(site, device);
-        if !hosts.is_empty() && !hosts.contains(&node.name) {
-            return Some(msg!(attached_elsewhere, device.address, list(hosts)));
-        }
-
-        let users = reused.get(device.address.as_str())?;
-        let (other, _) = users.iter().find(|(_, other)| {
-            other.segment != device.segment && self.is_host_of(site, node, other)
-        })?;
-        Some(msg!(address_is_ambiguous, device.address, other))
+        self.ownerships
+            .opening_refusal(&self.context(), &self.nodes, node, device)
     }
 
     /// Returns whether the address of a device of `site` leads to that device from a node.
     pub fn is_host_of(&self, site: &SiteSpec, node: &NodeInfo, device: &DeviceSpec) -> bool {
-        let hosts = self.hosts_of(site, device);
-        reaches(node, &device.segment) && (hosts.is_empty() || hosts.contains(&node.name))
-    }
-
-    /// Returns the nodes that a device of `site` is attached to. It is empty if any node may open
-    /// the address.
-    pub(crate) fn hosts_of<'a>(&'a self, site: &'a SiteSpec, device: &'a DeviceSpec) -> &'a [Name] {
-        if !device.attached_to.is_empty() || !device.has_local_port() {
-            return &device.attached_to;
-        }
-
-        self.port_host(site, &device.segment)
-            .map_or(&[], std::slice::from_ref)
-    }
-
-    /// Returns `None` only for a segment without a home that has never had an owner.
-    pub(crate) fn port_host<'a>(&'a self, site: &'a SiteSpec, segment: &Name) -> Option<&'a Name> {
-        let home = site.segments.get(segment)?.home.as_ref();
-        let ownership = self.stored_ownership(segment.as_str());
-        let last_owner = ownership
-            .owner
-            .or(ownership.vacancy.map(|vacancy| vacancy.from))
-            .and_then(|owner| self.nodes.get(owner));
-
-        home.or(self.port_hosts.get(segment))
-            .or(last_owner.map(|node| &node.name))
-    }
-
-    /// Records the host of each segment's local ports, so that it outlasts a takeover and the
-    /// removal of `home`. The record stays as long as the segment does.
-    pub(crate) fn record_port_hosts(&mut self, effects: &[Effect]) {
-        let may_change_hosts = |effect: &Effect| {
-            matches!(
-                effect,
-                Effect::OwnershipChanged { .. } | Effect::NodesChanged | Effect::SiteChanged
-            )
-        };
-        if self.feature_level < FeatureLevel::Six || !effects.iter().any(may_change_hosts) {
-            return;
-        }
-
-        let site = Arc::clone(&self.site);
-        self.port_hosts
-            .retain(|segment, _| site.segments.contains_key(segment));
-
-        let with_ports = site
-            .devices
-            .values()
-            .filter(|device| device.attached_to.is_empty() && device.has_local_port())
-            .map(|device| &device.segment);
-        let segments: BTreeSet<Name> = with_ports.chain(self.port_hosts.keys()).cloned().collect();
-
-        for segment in segments {
-            let Some(host) = self.port_host(&site, &segment).cloned() else {
-                continue;
-            };
-            if self.port_hosts.get(&segment) == Some(&host) {
-                continue;
-            }
-
-            self.write_audit(AuditEvent {
-                actor: SYSTEM_ACTOR,
-                action: "ownership",
-                target: segment.as_str(),
-                detail: msg!(port_host_recorded, host),
-                reason: "",
-            });
-            self.port_hosts.insert(segment, host);
-        }
+        self.ownerships.is_host_of(&self.nodes, site, node, device)
     }
 
     /// Returns the devices of a segment that its owner may not open.
     pub fn unopened_by_owner(&self, segment: &str) -> Unopened {
-        match self.stored_ownership(segment).owner {
+        match self.ownerships.stored(segment).owner {
             Some(owner) => self.unopened_devices(owner, segment),
             None => Unopened::new(),
         }

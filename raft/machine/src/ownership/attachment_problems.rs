@@ -5,28 +5,40 @@ use super::attachment::list;
 use super::reaches;
 use crate::Machine;
 use crate::cluster::feature_level::FeatureLevel;
+use crate::cluster::nodes::Nodes;
+use crate::context::Context;
 use crate::log_command::NodeInfo;
+use crate::ownership::table::Ownerships;
 use labkeeper_model::site::{DeviceSpec, Problem, Severity, SiteSpec, reused_addresses};
 use labkeeper_model::{Message, Name, msg};
 use std::collections::{BTreeMap, BTreeSet};
 
-impl Machine {
+impl Ownerships {
     /// Returns the errors that depend on the nodes, or on the recorded hosts.
-    pub(crate) fn address_errors(&self, site: &SiteSpec) -> Vec<Problem> {
-        if self.feature_level < FeatureLevel::Six {
+    pub(crate) fn address_errors(
+        &self,
+        level: FeatureLevel,
+        nodes: &Nodes,
+        site: &SiteSpec,
+    ) -> Vec<Problem> {
+        if level < FeatureLevel::Six {
             return Vec::new();
         }
-        [self.ambiguous_addresses(site), self.split_segments(site)].concat()
+        [
+            self.ambiguous_addresses(nodes, site),
+            self.split_segments(nodes, site),
+        ]
+        .concat()
     }
 
     /// Returns an error for each device that has no host in common with the others of its segment.
-    fn split_segments(&self, site: &SiteSpec) -> Vec<Problem> {
+    fn split_segments(&self, nodes: &Nodes, site: &SiteSpec) -> Vec<Problem> {
         let mut errors = Vec::new();
         // For each segment: the hosts of all its devices so far, and the last device that narrowed them.
         let mut common: BTreeMap<&Name, (Vec<&Name>, &Name, &[Name])> = BTreeMap::new();
 
         for (name, device) in &site.devices {
-            let hosts = self.hosts_of(site, device);
+            let hosts = self.hosts_of(nodes, site, device);
             if hosts.is_empty() {
                 continue;
             }
@@ -51,7 +63,7 @@ impl Machine {
     }
 
     /// Returns an error for each device whose address a node would also open for another segment.
-    fn ambiguous_addresses(&self, site: &SiteSpec) -> Vec<Problem> {
+    fn ambiguous_addresses(&self, nodes: &Nodes, site: &SiteSpec) -> Vec<Problem> {
         let mut errors = Vec::new();
 
         for users in reused_addresses(&site.devices).values() {
@@ -59,8 +71,8 @@ impl Machine {
 
             for (name, device) in users {
                 let mut rival = None;
-                for node in self.nodes.values() {
-                    if !self.is_host_of(site, node, device) {
+                for node in nodes.values() {
+                    if !self.is_host_of(nodes, site, node, device) {
                         continue;
                     }
                     let (other_name, other) =
@@ -82,9 +94,14 @@ impl Machine {
     }
 
     /// Warns of each device whose host is not named, changes, or cannot own its segment.
-    pub(crate) fn attachment_warnings(&self, site: &SiteSpec) -> Vec<Problem> {
+    pub(super) fn attachment_warnings(
+        &self,
+        context: &Context,
+        nodes: &Nodes,
+        site: &SiteSpec,
+    ) -> Vec<Problem> {
         let mut warnings = Vec::new();
-        if self.feature_level < FeatureLevel::Six {
+        if context.feature_level < FeatureLevel::Six {
             return warnings;
         }
 
@@ -102,14 +119,16 @@ impl Machine {
                 });
             };
 
-            for host in self.hosts_of(site, device) {
-                let node = self.node_by_name(host.as_str());
+            for host in self.hosts_of(nodes, site, device) {
+                let node = nodes.by_name(host.as_str());
                 if !node.is_some_and(|(_, node)| reaches(node, &device.segment)) {
                     let message = msg!(host_cannot_own, host, device.segment);
                     warn(message, msg!(correct_host_or_reach));
                 }
             }
-            if let Some(message) = self.describe_unnamed_host(site, name, device) {
+            if let Some(message) =
+                self.describe_unnamed_host(nodes, &context.site, site, name, device)
+            {
                 warn(message, msg!(name_host_of_port));
             }
         }
@@ -118,12 +137,14 @@ impl Machine {
 
     fn describe_unnamed_host(
         &self,
+        nodes: &Nodes,
+        applied: &SiteSpec,
         site: &SiteSpec,
         name: &Name,
         device: &DeviceSpec,
     ) -> Option<Message> {
         let address = &device.address;
-        let machines: BTreeSet<&str> = self.nodes_in_reach(device).map(host_address).collect();
+        let machines: BTreeSet<&str> = nodes_in_reach(nodes, device).map(host_address).collect();
         if !device.attached_to.is_empty() {
             return None;
         }
@@ -131,10 +152,10 @@ impl Machine {
             return (machines.len() > 1).then(|| msg!(loopback_differs_by_host, address));
         }
 
-        let hosts = self.hosts_of(site, device);
-        let before = self.site.devices.get(name);
+        let hosts = self.hosts_of(nodes, site, device);
+        let before = applied.devices.get(name);
         if let Some(before) = before.filter(|before| before.has_local_port()) {
-            let old_hosts = self.hosts_of(&self.site, before);
+            let old_hosts = self.hosts_of(nodes, applied, before);
             if !old_hosts.is_empty() && hosts.iter().any(|host| !old_hosts.contains(host)) {
                 return Some(msg!(
                     port_changes_host,
@@ -146,7 +167,7 @@ impl Machine {
         }
 
         let has_home = site.segments.get(&device.segment)?.home.is_some();
-        if has_home || self.nodes_in_reach(device).count() < 2 {
+        if has_home || nodes_in_reach(nodes, device).count() < 2 {
             return None;
         }
         match hosts {
@@ -155,7 +176,9 @@ impl Machine {
             _ => None,
         }
     }
+}
 
+impl Machine {
     /// Describes each device that loses a standby when the feature level is raised to 6.
     pub fn attachment_effects_of_raise(&self) -> Vec<String> {
         let mut effects = Vec::new();
@@ -164,16 +187,16 @@ impl Machine {
         }
 
         for (name, device) in &self.site.devices {
-            let [host] = self.hosts_of(&self.site, device) else {
+            let [host] = self.ownerships.hosts_of(&self.nodes, &self.site, device) else {
                 continue;
             };
-            let able = self.nodes_in_reach(device).map(|node| &node.name);
+            let able = nodes_in_reach(&self.nodes, device).map(|node| &node.name);
             let lost: Vec<&Name> = able.filter(|node| *node != host).collect();
             if lost.is_empty() {
                 continue;
             }
 
-            let owner = self.stored_ownership(device.segment.as_str()).owner;
+            let owner = self.ownerships.stored(device.segment.as_str()).owner;
             let owner = owner.map(|owner| self.node_name(owner));
             let stop = match owner.filter(|owner| owner != host.as_str()) {
                 Some(owner) => format!(" {owner} has it open now, and will close it."),
@@ -198,12 +221,6 @@ impl Machine {
         }
         effects
     }
-
-    fn nodes_in_reach<'a>(&'a self, device: &'a DeviceSpec) -> impl Iterator<Item = &'a NodeInfo> {
-        self.nodes
-            .values()
-            .filter(|node| reaches(node, &device.segment))
-    }
 }
 
 /// Returns the address of a node's host. Nodes on loopback addresses share one host.
@@ -223,4 +240,11 @@ fn address_path(name: &Name, device: &DeviceSpec) -> Vec<String> {
         "address"
     };
     ["devices", name.as_str(), key].map(str::to_owned).into()
+}
+
+fn nodes_in_reach<'a>(
+    nodes: &'a Nodes,
+    device: &'a DeviceSpec,
+) -> impl Iterator<Item = &'a NodeInfo> {
+    nodes.values().filter(|node| reaches(node, &device.segment))
 }

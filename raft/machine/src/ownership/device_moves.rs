@@ -71,7 +71,7 @@ impl Machine {
         let controlled: Vec<(String, SessionId)> = leaving
             .chain(moving.map(|(_, device)| device))
             .map(|device| {
-                let ownership = self.stored_ownership(device.segment.as_str());
+                let ownership = self.ownerships.stored(device.segment.as_str());
                 (device.address.clone(), ownership.session)
             })
             // A segment without a session has no owner that could confirm the release.

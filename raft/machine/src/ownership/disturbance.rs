@@ -90,12 +90,17 @@ impl Machine {
 
     /// Returns the devices that the owner opens, and that the node which would follow it may not.
     fn devices_lost_at_handover(&self, segment: &str) -> BTreeSet<Name> {
-        let ownership = self.stored_ownership(segment);
+        let ownership = self.ownerships.stored(segment);
         let Some((name, _)) = self.site.segments.get_key_value(segment) else {
             return BTreeSet::new();
         };
 
-        let input = self.placement_input_for(&self.site, name, ownership, &NodeLoads::of(self));
+        let input = self.placement_input_for(
+            &self.site,
+            name,
+            ownership,
+            &NodeLoads::of(&self.site, &self.ownerships),
+        );
         let successor = ownership
             .owner
             .and_then(|owner| suitable_successor(&input, owner));

@@ -31,8 +31,12 @@ impl Machine {
         let handover = self
             .takeovers_without_control(segment)
             .find(|record| record.cause == TakeoverCause::Drained);
-        let recent = handover
-            .filter(|record| self.granted_at(record).saturating_add(UNDO_WITHIN) > self.time);
+        let recent = handover.filter(|record| {
+            self.ownerships
+                .granted_at(record)
+                .saturating_add(UNDO_WITHIN)
+                > self.time
+        });
         let Some(node) = recent.and_then(|record| record.from) else {
             return;
         };

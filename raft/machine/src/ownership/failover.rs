@@ -1,6 +1,7 @@
 //! Finds segments that cannot fail over because too few nodes have their Python drivers, or a path
 //! to their devices.
 
+use crate::cluster::nodes::Nodes;
 use crate::log_command::NodeInfo;
 use crate::ownership::reaches;
 use crate::{Machine, PlacementReason};
@@ -15,6 +16,38 @@ pub struct NoFailover {
     pub cause: Message,
     /// How to restore failover.
     pub remedy: Message,
+}
+
+impl Nodes {
+    fn no_failover(&self, segment: &Name, drivers: &[&PythonOptions]) -> Option<NoFailover> {
+        let candidates: Vec<&NodeInfo> = self
+            .values()
+            .filter(|node| reaches(node, segment))
+            .collect();
+
+        let describe_obstacle = |node: &&NodeInfo| {
+            let driver = drivers
+                .iter()
+                .find(|driver| !node.driver_digests.contains(&driver.digest))?;
+            Some(msg!(
+                node_lacks_driver,
+                node.name,
+                driver.code,
+                driver.digest
+            ))
+        };
+        let obstacles: Vec<Message> = candidates.iter().filter_map(describe_obstacle).collect();
+
+        let has_two_able_nodes = obstacles.len().saturating_add(1) < candidates.len();
+        if candidates.len() <= 1 || has_two_able_nodes {
+            return None;
+        }
+
+        Some(NoFailover {
+            cause: Message::join(obstacles, ", "),
+            remedy: msg!(install_driver_on_nodes),
+        })
+    }
 }
 
 impl Machine {
@@ -35,7 +68,7 @@ impl Machine {
         needed
             .into_iter()
             .filter_map(|(segment, drivers)| {
-                Some((segment.clone(), self.no_failover(segment, &drivers)?))
+                Some((segment.clone(), self.nodes.no_failover(segment, &drivers)?))
             })
             .collect()
     }
@@ -60,7 +93,8 @@ impl Machine {
                 .is_some_and(|report| report.is_poor())
         };
         let owner = self
-            .stored_ownership(segment)
+            .ownerships
+            .stored(segment)
             .owner
             .filter(|owner| !is_poor(*owner))?;
 
@@ -99,42 +133,15 @@ impl Machine {
             remedy: no_failover.remedy,
         };
 
+        let attachment_warnings =
+            self.ownerships
+                .attachment_warnings(&self.context(), &self.nodes, site);
+
         self.segments_without_failover(site)
             .into_iter()
             .map(warning)
-            .chain(self.reach_warnings(site))
-            .chain(self.attachment_warnings(site))
+            .chain(self.nodes.reach_warnings(site))
+            .chain(attachment_warnings)
             .collect()
-    }
-
-    fn no_failover(&self, segment: &Name, drivers: &[&PythonOptions]) -> Option<NoFailover> {
-        let candidates: Vec<&NodeInfo> = self
-            .nodes
-            .values()
-            .filter(|node| reaches(node, segment))
-            .collect();
-
-        let describe_obstacle = |node: &&NodeInfo| {
-            let driver = drivers
-                .iter()
-                .find(|driver| !node.driver_digests.contains(&driver.digest))?;
-            Some(msg!(
-                node_lacks_driver,
-                node.name,
-                driver.code,
-                driver.digest
-            ))
-        };
-        let obstacles: Vec<Message> = candidates.iter().filter_map(describe_obstacle).collect();
-
-        let has_two_able_nodes = obstacles.len().saturating_add(1) < candidates.len();
-        if candidates.len() <= 1 || has_two_able_nodes {
-            return None;
-        }
-
-        Some(NoFailover {
-            cause: Message::join(obstacles, ", "),
-            remedy: msg!(install_driver_on_nodes),
-        })
     }
 }

@@ -59,7 +59,7 @@ impl Machine {
             return;
         }
 
-        let epoch = self.stored_ownership(segment).epoch;
+        let epoch = self.ownerships.stored(segment).epoch;
         let names: Vec<&str> = held.iter().map(|(tag, _)| tag.as_str()).collect();
         let detail = msg!(tags_held, epoch, names.join(" "));
 

@@ -43,20 +43,22 @@ pub(crate) mod reconcile;
 pub(crate) mod session;
 pub(crate) mod sessionless;
 pub(crate) mod standbys;
+pub(crate) mod table;
 pub(crate) mod takeover;
 pub(crate) mod timing;
 
 use crate::Machine;
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::cluster::feature_level::FeatureLevel;
-use crate::cluster::nodes::missing_driver;
+use crate::cluster::nodes::{Nodes, missing_driver};
 use crate::invariant::Invariant;
 use crate::log_command::NodeInfo;
 use crate::ownership::placement::{NodeView, PlacementDecision, PlacementInput, decide};
+use crate::ownership::table::Ownerships;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{Ownership, TakeoverCause, Vacancy};
 use labkeeper_model::site::SiteSpec;
-use labkeeper_model::{Epoch, ErrorCode, Message, Name, NodeId, SessionId, Timestamp, msg};
+use labkeeper_model::{Epoch, Name, NodeId, SessionId, Timestamp, msg};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The start of 2020, UTC.
@@ -75,54 +77,40 @@ pub(crate) struct OwnerExit {
 pub(crate) struct NodeLoads(BTreeMap<NodeId, usize>);
 
 impl Machine {
-    /// Returns the ownership as it is stored, including an assignment without a session.
-    pub(crate) fn stored_ownership(&self, segment: &str) -> Ownership {
-        self.ownerships.get(segment).copied().unwrap_or_default()
-    }
-
-    /// Returns the segments that a node owns, including segments that were removed from the site.
-    pub(crate) fn owned_by(&self, node: NodeId) -> Vec<String> {
-        self.ownerships
-            .iter()
-            .filter(|(_, ownership)| ownership.owner == Some(node))
-            .map(|(segment, _)| segment.clone())
-            .collect()
-    }
-
     /// Grants every unowned segment to the node that placement chooses, and plans the moves of the
     /// others.
     pub(crate) fn review_placement(&mut self, effects: &mut Vec<Effect>) {
-        if self.is_sessionless() {
-            return self.assign_without_sessions(effects);
+        if self.sessions.is_sessionless() {
+            self.ownerships.assign_without_sessions(
+                &self.context(),
+                &self.nodes,
+                &mut self.audit,
+                effects,
+            );
+            return;
         }
 
-        let mut loads = NodeLoads::of(self);
+        let mut loads = NodeLoads::of(&self.site, &self.ownerships);
         for segment in self.site.segments.keys().cloned().collect::<Vec<Name>>() {
-            let before = self.stored_ownership(segment.as_str());
+            let before = self.ownerships.stored(segment.as_str());
             let choice = self.placement_decision(&segment, before, &loads).choice;
             match before.owner {
                 None => self.grant(segment.as_str(), choice, None, effects),
                 // The owner may be writing, so the segment moves only when the owner has released
                 // it.
-                Some(owner) => self.plan_move(
+                Some(owner) => self.ownerships.plan_move(
                     segment.as_str(),
                     choice.filter(|choice| *choice != owner),
                     effects,
                 ),
             }
             // The next decision must count this one, or all segments would choose the same node.
-            loads.record_move(before, self.stored_ownership(segment.as_str()));
+            loads.record_move(before, self.ownerships.stored(segment.as_str()));
         }
 
         // A removed segment has no successor. Its owner still has to release it.
-        let removed: Vec<String> = self
-            .ownerships
-            .keys()
-            .filter(|segment| !self.has_segment(segment))
-            .cloned()
-            .collect();
-        for segment in removed {
-            self.plan_move(&segment, None, effects);
+        for segment in self.ownerships.removed_segments(&self.site) {
+            self.ownerships.plan_move(&segment, None, effects);
         }
     }
 
@@ -139,9 +127,9 @@ impl Machine {
         exit: OwnerExit,
         effects: &mut Vec<Effect>,
     ) {
-        let mut loads = NodeLoads::of(self);
+        let mut loads = NodeLoads::of(&self.site, &self.ownerships);
         for segment in segments {
-            let before = self.stored_ownership(&segment);
+            let before = self.ownerships.stored(&segment);
             let configured = self
                 .site
                 .segments
@@ -157,7 +145,7 @@ impl Machine {
             let choice =
                 configured.and_then(|name| self.placement_decision(&name, vacant, &loads).choice);
             self.grant(&segment, choice, Some(exit), effects);
-            loads.record_move(vacant, self.stored_ownership(&segment));
+            loads.record_move(vacant, self.ownerships.stored(&segment));
         }
     }
 
@@ -170,7 +158,7 @@ impl Machine {
         exit: Option<OwnerExit>,
         effects: &mut Vec<Effect>,
     ) {
-        let before = self.stored_ownership(segment);
+        let before = self.ownerships.stored(segment);
         // Only the end of a session takes a segment from a lost owner, so a node without a live
         // session must not get one.
         let session = to
@@ -197,8 +185,8 @@ impl Machine {
         };
 
         self.check_grant(segment, before, after);
-        self.ownerships.insert(segment.to_owned(), after);
-        self.audit_grant(segment, before, after, vacancy);
+        self.ownerships.set(segment, after);
+        self.write_audit(grant_event(&self.nodes, segment, before, after, vacancy));
         effects.push(Effect::OwnershipChanged {
             segment: segment.to_owned(),
         });
@@ -308,16 +296,18 @@ impl Machine {
             .sessions
             .require_live(node, session)?
             .last_timely_renewal();
-        let before = self.require_owner(node, segment, epoch)?;
+        let before = self
+            .ownerships
+            .require_owner(&self.nodes, node, segment, epoch)?;
 
         let configured = self
             .site
             .segments
             .get_key_value(segment)
             .map(|(name, _)| name.clone());
-        let planned = configured
-            .as_ref()
-            .map(|name| self.placement_decision(name, before, &NodeLoads::of(self)));
+        let planned = configured.as_ref().map(|name| {
+            self.placement_decision(name, before, &NodeLoads::of(&self.site, &self.ownerships))
+        });
         // The successor may have failed or been drained while the owner was closing its
         // connections.
         let planned = planned
@@ -345,29 +335,6 @@ impl Machine {
 
         self.review_placement(effects);
         Ok(Reply::Done)
-    }
-
-    /// Returns the ownership of a segment, if this node owns it under this epoch.
-    ///
-    /// # Errors
-    /// Returns [`ErrorCode::StaleEpoch`] otherwise.
-    pub(crate) fn require_owner(
-        &self,
-        node: NodeId,
-        segment: &str,
-        epoch: Epoch,
-    ) -> Result<Ownership, Rejection> {
-        let ownership = self.stored_ownership(segment);
-        if ownership.owner == Some(node) && ownership.epoch == epoch {
-            return Ok(ownership);
-        }
-
-        let segment = crate::text::truncate(segment.to_owned(), 100);
-        let owner = self.owner_name(ownership.owner);
-        Err(Rejection::new(
-            ErrorCode::StaleEpoch,
-            msg!(stale_epoch, segment, owner, ownership.epoch, node, epoch),
-        ))
     }
 
     /// Decides which node should own a configured segment.
@@ -409,7 +376,12 @@ impl Machine {
         // A planned move already counts for the successor, as it does in `NodeLoads`.
         let next = ownership.successor.or(ownership.owner);
 
-        let unopened = self.unopened_by_node(site, segment.as_str());
+        let unopened = self.ownerships.unopened_by_node(
+            self.feature_level,
+            &self.nodes,
+            site,
+            segment.as_str(),
+        );
         let unopened_by = |node: NodeId| unopened.get(&node).into_iter().flat_map(BTreeMap::keys);
         let by_owner: BTreeSet<&Name> = ownership.owner.into_iter().flat_map(unopened_by).collect();
 
@@ -446,61 +418,16 @@ impl Machine {
         }
     }
 
-    fn plan_move(&mut self, segment: &str, successor: Option<NodeId>, effects: &mut Vec<Effect>) {
-        if let Some(ownership) = self.ownerships.get_mut(segment)
-            && ownership.successor != successor
-        {
-            ownership.successor = successor;
-            effects.push(Effect::OwnershipChanged {
-                segment: segment.to_owned(),
-            });
-        }
-    }
-
-    fn audit_grant(
-        &mut self,
-        segment: &str,
-        before: Ownership,
-        after: Ownership,
-        vacancy: Option<Vacancy>,
-    ) {
-        let cause = vacancy
-            .map_or(TakeoverCause::FirstOwner, |vacancy| vacancy.cause)
-            .describe();
-        let detail = msg!(
-            owner_changed,
-            self.owner_name(before.owner),
-            self.owner_name(after.owner),
-            after.epoch,
-            cause
-        );
-
-        self.write_audit(AuditEvent {
-            actor: SYSTEM_ACTOR,
-            action: "ownership",
-            target: segment,
-            detail,
-            reason: "",
-        });
-    }
-
     pub(crate) fn has_segment(&self, segment: &str) -> bool {
         self.site.segments.contains_key(segment)
-    }
-
-    pub(crate) fn owner_name(&self, owner: Option<NodeId>) -> Message {
-        owner.map_or_else(|| msg!(no_owner), |id| self.node_name(id).into())
     }
 }
 
 impl NodeLoads {
-    pub(crate) fn of(machine: &Machine) -> Self {
+    pub(crate) fn of(site: &SiteSpec, ownerships: &Ownerships) -> Self {
         let mut loads = Self(BTreeMap::new());
-        for segment in machine.site.segments.keys() {
-            loads.record_move(
-                Ownership::default(),
-                machine.stored_ownership(segment.as_str()),
-            );
+        for segment in site.segments.keys() {
+            loads.record_move(Ownership::default(), ownerships.stored(segment.as_str()));
         }
         loads
     }
@@ -529,4 +456,31 @@ pub fn reaches(node: &NodeInfo, segment: &Name) -> bool {
     node.reach
         .iter()
         .any(|reached| reached == "*" || reached == segment.as_str())
+}
+
+fn grant_event<'a>(
+    nodes: &Nodes,
+    segment: &'a str,
+    before: Ownership,
+    after: Ownership,
+    vacancy: Option<Vacancy>,
+) -> AuditEvent<'a> {
+    let cause = vacancy
+        .map_or(TakeoverCause::FirstOwner, |vacancy| vacancy.cause)
+        .describe();
+    let detail = msg!(
+        owner_changed,
+        nodes.owner_name(before.owner),
+        nodes.owner_name(after.owner),
+        after.epoch,
+        cause
+    );
+
+    AuditEvent {
+        actor: SYSTEM_ACTOR,
+        action: "ownership",
+        target: segment,
+        detail,
+        reason: "",
+    }
 }

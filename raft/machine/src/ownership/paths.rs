@@ -10,6 +10,7 @@
 //! owner would have at once.
 
 use crate::cluster::nodes::Nodes;
+use crate::ownership::table::Ownerships;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::SiteSpec;
@@ -81,6 +82,11 @@ impl Paths {
         &self.reports
     }
 
+    fn store(&mut self, segment: &str, node: NodeId, report: PathReport) {
+        let reports = self.reports.entry(segment.to_owned()).or_default();
+        reports.insert(node, report);
+    }
+
     pub(super) fn outdate(&mut self, segment: &str) {
         if let Some(reports) = self.reports.get_mut(segment) {
             for report in reports.values_mut() {
@@ -111,6 +117,11 @@ impl Paths {
     pub(super) fn missed_by(&self, segment: &str, node: NodeId) -> &BTreeSet<Name> {
         let report = self.report(segment, node);
         report.map_or(&NONE_MISSED, |report| &report.missed)
+    }
+
+    /// Returns the report of a segment's owner, if it is current.
+    fn report_of_owner(&self, ownerships: &Ownerships, segment: &str) -> Option<&PathReport> {
+        self.current_report(segment, ownerships.stored(segment).owner?)
     }
 
     fn current_report(&self, segment: &str, node: NodeId) -> Option<&PathReport> {
@@ -146,7 +157,7 @@ impl Machine {
             retained_inputs,
             ..
         } = update;
-        let ownership = self.stored_ownership(&segment);
+        let ownership = self.ownerships.stored(&segment);
         // The node repeats an outdated report if it still applies.
         if ownership.epoch != epoch || !self.has_segment(&segment) {
             return Ok(Reply::Done);
@@ -160,14 +171,13 @@ impl Machine {
 
         // Unless a forced output is missed, a standby may have used the weaker routine check.
         let is_current = is_owner || self.forced_without_path(&segment).next().is_some();
-        let reports = self.paths.reports.entry(segment.clone()).or_default();
         let report = PathReport {
             missed,
             is_current,
             differing_outputs,
             retained_inputs,
         };
-        reports.insert(node, report);
+        self.paths.store(&segment, node, report);
         self.paths.drop_unconfigured(&self.site, &self.nodes);
 
         effects.push(Effect::ReachChanged { segment });
@@ -178,7 +188,7 @@ impl Machine {
     /// Returns `None` if no node should report. During a handover, the owner's closed connections
     /// say nothing about its paths.
     pub fn path_view(&self, node: NodeId, segment: &str) -> Option<PathView> {
-        let ownership = self.stored_ownership(segment);
+        let ownership = self.ownerships.stored(segment);
         let owner = ownership.owner?;
         if self.feature_level < FeatureLevel::Five || ownership.successor.is_some() {
             return None;
@@ -195,8 +205,7 @@ impl Machine {
     /// Returns the outputs whose readings differ from what a takeover would write, as far as the
     /// segment's owner has reported them.
     pub fn differing_outputs(&self, segment: &str) -> &BTreeSet<TagPath> {
-        let owner = self.stored_ownership(segment).owner;
-        let report = owner.and_then(|owner| self.paths.current_report(segment, owner));
+        let report = self.paths.report_of_owner(&self.ownerships, segment);
 
         report.map_or(&NO_TAGS, |report| &report.differing_outputs)
     }
@@ -204,8 +213,7 @@ impl Machine {
     /// Returns the interlock inputs for which the segment's owner has received a retained message
     /// with a time.
     pub fn retained_inputs(&self, segment: &str) -> &BTreeSet<TagPath> {
-        let owner = self.stored_ownership(segment).owner;
-        let report = owner.and_then(|owner| self.paths.current_report(segment, owner));
+        let report = self.paths.report_of_owner(&self.ownerships, segment);
 
         report.map_or(&NO_TAGS, |report| &report.retained_inputs)
     }
@@ -227,8 +235,7 @@ impl Machine {
 
     /// Returns the devices that the owner must make safe, and to which it has no path.
     fn forced_without_path(&self, segment: &str) -> impl Iterator<Item = &Name> {
-        let owner = self.stored_ownership(segment).owner;
-        let report = owner.and_then(|owner| self.paths.current_report(segment, owner));
+        let report = self.paths.report_of_owner(&self.ownerships, segment);
 
         let missed = report.into_iter().flat_map(|report| &report.missed);
         missed.filter(move |device| self.has_forced_output(device))

@@ -15,14 +15,14 @@ impl Machine {
             return;
         }
 
-        let loads = NodeLoads::of(self);
+        let loads = NodeLoads::of(&self.site, &self.ownerships);
         for (segment, before) in &previous.segments {
             let after = self.site.segments.get(segment);
             if after.is_none_or(|after| after.home == before.home) {
                 continue;
             }
 
-            let ownership = self.stored_ownership(segment.as_str());
+            let ownership = self.ownerships.stored(segment.as_str());
             let mut input = self.placement_input(segment, ownership, &loads);
             // Ordinary placement starts every move that is not deferred.
             if !input.is_return_deferred {
@@ -32,7 +32,7 @@ impl Machine {
             input.is_return_deferred = false;
             let choice = decide(&input).choice;
             if choice != ownership.owner {
-                self.plan_move(segment.as_str(), choice, effects);
+                self.ownerships.plan_move(segment.as_str(), choice, effects);
             }
         }
     }
@@ -40,12 +40,12 @@ impl Machine {
     /// Returns the node to which a segment would move because of the `home`, the `failback`, the
     /// drivers or the attached devices in `next`.
     pub fn successor_under(&self, next: &SiteSpec, segment: &Name) -> Option<NodeId> {
-        let ownership = self.stored_ownership(segment.as_str());
+        let ownership = self.ownerships.stored(segment.as_str());
         let owner = ownership
             .owner
             .filter(|_| next.segments.contains_key(segment))?;
 
-        let loads = NodeLoads::of(self);
+        let loads = NodeLoads::of(&self.site, &self.ownerships);
         let choice_under = |site| {
             // The latest possible time includes the moves that wait for `failback`.
             let input = PlacementInput {

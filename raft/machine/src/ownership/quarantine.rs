@@ -27,7 +27,8 @@ impl Machine {
             .map(|spec| spec.segment.clone());
         let segment = segment
             .ok_or_else(|| Rejection::new(ErrorCode::BadRequest, msg!(unknown_device, device)))?;
-        self.require_owner(node, segment.as_str(), epoch)?;
+        self.ownerships
+            .require_owner(&self.nodes, node, segment.as_str(), epoch)?;
 
         let reason = reason.map(|reason| truncate(reason, MESSAGE_LEN_MAX));
         let current_reason = self

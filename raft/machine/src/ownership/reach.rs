@@ -18,6 +18,7 @@
 
 use super::takeover::TAKEOVERS_MAX;
 use crate::cluster::time_correction::TimeStep;
+use crate::ownership::table::Ownerships;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{Cooldown, ReachReport, TakeoverCause, TakeoverRecord};
 use crate::{FeatureLevel, Machine};
@@ -165,6 +166,36 @@ impl Reach {
                 cooldown.moved.saturating_add(cooldown.duration)
             })
     }
+
+    pub(super) fn is_probe_due(
+        &self,
+        ownerships: &Ownerships,
+        now: Timestamp,
+        node: NodeId,
+        segment: &str,
+        is_home: bool,
+    ) -> bool {
+        let Some(owner) = ownerships
+            .effective(segment)
+            .owner
+            .filter(|owner| *owner != node)
+        else {
+            return false;
+        };
+
+        let report = |node| self.report(segment, node);
+        let is_old = |report: ReachReport| report.at.saturating_add(PROBE_INTERVAL) <= now;
+        let poor_owner_report = report(owner).filter(|report| report.is_poor());
+
+        match (poor_owner_report, report(node)) {
+            (Some(_), None) => true,
+            (Some(owner_report), Some(own_report)) => {
+                own_report.at < owner_report.at || is_old(own_report)
+            }
+            (None, Some(own_report)) => is_home && own_report.is_poor() && is_old(own_report),
+            (None, None) => false,
+        }
+    }
 }
 
 impl Machine {
@@ -175,7 +206,8 @@ impl Machine {
     ) -> Result<Reply, Rejection> {
         self.sessions.require_live(update.node, update.session)?;
         if let Some(epoch) = update.epoch {
-            self.require_owner(update.node, update.segment, epoch)?;
+            self.ownerships
+                .require_owner(&self.nodes, update.node, update.segment, epoch)?;
         }
         if !self.has_segment(update.segment) || !self.nodes.contains(update.node) {
             let segment = crate::text::truncate(update.segment.to_owned(), 100);
@@ -185,7 +217,7 @@ impl Machine {
             ));
         }
 
-        let ownership = self.stored_ownership(update.segment);
+        let ownership = self.ownerships.stored(update.segment);
         let mut report = ReachReport {
             reached: update.reached.min(update.total),
             total: update.total,
@@ -226,7 +258,10 @@ impl Machine {
         };
 
         let is_recent = |record: &TakeoverRecord| {
-            self.granted_at(record).saturating_add(COOLDOWN_RESET_AFTER) > cooldown.moved
+            self.ownerships
+                .granted_at(record)
+                .saturating_add(COOLDOWN_RESET_AFTER)
+                > cooldown.moved
         };
         // A full list may have lost the record of a recent loss. The cooldown then applies to every
         // node.
@@ -259,27 +294,14 @@ impl Machine {
             let is_home = spec.home.as_ref() == Some(&info.name);
             is_candidate
                 && crate::ownership::reaches(info, segment)
-                && self.is_probe_due(node, segment.as_str(), is_home)
+                && self.reach.is_probe_due(
+                    &self.ownerships,
+                    self.time,
+                    node,
+                    segment.as_str(),
+                    is_home,
+                )
         });
         segments.map(|(segment, _)| segment.to_string()).collect()
-    }
-
-    pub(super) fn is_probe_due(&self, node: NodeId, segment: &str, is_home: bool) -> bool {
-        let Some(owner) = self.ownership(segment).owner.filter(|owner| *owner != node) else {
-            return false;
-        };
-
-        let report = |node| self.reach.report(segment, node);
-        let is_old = |report: ReachReport| report.at.saturating_add(PROBE_INTERVAL) <= self.time;
-        let poor_owner_report = report(owner).filter(|report| report.is_poor());
-
-        match (poor_owner_report, report(node)) {
-            (Some(_), None) => true,
-            (Some(owner_report), Some(own_report)) => {
-                own_report.at < owner_report.at || is_old(own_report)
-            }
-            (None, Some(own_report)) => is_home && own_report.is_poor() && is_old(own_report),
-            (None, None) => false,
-        }
     }
 }

@@ -63,7 +63,7 @@ impl Machine {
             return None;
         }
 
-        let ownership = self.stored_ownership(segment);
+        let ownership = self.ownerships.stored(segment);
 
         let takeover = self
             .takeovers_of(segment)
@@ -92,7 +92,10 @@ impl Machine {
             let could_take_over = nodes
                 .iter()
                 .any(|other| other.id == node && other.is_usable() && !other.is_stalled);
-            view.is_requested = could_take_over && self.is_probe_due(node, segment, false);
+            view.is_requested = could_take_over
+                && self
+                    .reach
+                    .is_probe_due(&self.ownerships, self.time, node, segment, false);
             view.have_all_failed = !nodes.iter().any(|other| other.is_suitable());
         }
 

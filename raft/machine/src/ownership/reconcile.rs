@@ -28,7 +28,8 @@ impl Machine {
         outcomes: Vec<(TagPath, ReconcileOutcome)>,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
-        self.require_owner(node, segment, epoch)?;
+        self.ownerships
+            .require_owner(&self.nodes, node, segment, epoch)?;
 
         let mut refused: u32 = 0;
         let mut accepted = BTreeMap::new();

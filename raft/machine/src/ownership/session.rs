@@ -30,6 +30,7 @@
 //! [`LogCommand::ExpireSession`]: crate::LogCommand::ExpireSession
 
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
+use crate::cluster::nodes::Nodes;
 use crate::cluster::time_correction::TimeStep;
 use crate::context::Context;
 use crate::invariant::Invariant;
@@ -62,6 +63,11 @@ impl Sessions {
 
     pub(crate) fn last_id(&self) -> SessionId {
         self.last_id
+    }
+
+    /// Returns whether no session was ever opened.
+    pub(crate) fn is_sessionless(&self) -> bool {
+        self.last_id == SessionId(0)
     }
 
     /// Returns a node's newest session, whether it is alive or has ended.
@@ -107,7 +113,35 @@ impl Sessions {
         id
     }
 
-    fn renew(&mut self, context: &Context, node: NodeId, seq: u64) {
+    pub(crate) fn renew(
+        &mut self,
+        context: &Context,
+        nodes: &Nodes,
+        node: NodeId,
+        session: SessionId,
+        seq: u64,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
+        let Session { seq: newest, .. } = self.require_live(node, session)?;
+        // A removed node may still run. Refusing its renewals makes it give up its devices.
+        if !nodes.contains(node) {
+            return Err(fenced(node, session, msg!(node_was_removed)));
+        }
+        if seq <= newest {
+            // This rejection does not mean that the session is invalid. The node learns the
+            // session's state from the response to the later renewal.
+            return Err(Rejection::new(
+                ErrorCode::AlreadyDecided,
+                msg!(renewal_outdated, seq, session, newest),
+            ));
+        }
+
+        self.record_renewal(context, node, seq);
+        effects.push(Effect::SessionRenewed { node });
+        Ok(Reply::Done)
+    }
+
+    fn record_renewal(&mut self, context: &Context, node: NodeId, seq: u64) {
         let Some(session) = self.by_node.get_mut(&node) else {
             return;
         };
@@ -200,8 +234,13 @@ impl Machine {
             ));
         }
 
-        if self.is_sessionless() {
-            self.end_sessionless_mode(effects);
+        if self.sessions.is_sessionless() {
+            self.ownerships.end_sessionless_mode(
+                &self.context(),
+                &self.nodes,
+                &mut self.audit,
+                effects,
+            );
         }
 
         let earlier = self.sessions.get(node).copied();
@@ -213,7 +252,7 @@ impl Machine {
             || format!("{id} after {earlier:?}"),
         );
 
-        self.audit_session(&name, msg!(session_opened, id));
+        self.write_audit(session_event(&name, msg!(session_opened, id)));
         effects.push(Effect::SessionChanged { node });
 
         if let Some(earlier) = earlier {
@@ -238,7 +277,7 @@ impl Machine {
     /// the new process cannot be controlling such a segment.) A stalled node gets only the segments
     /// that no healthy node can take.
     fn regrant_after_restart(&mut self, node: NodeId, exit: OwnerExit, effects: &mut Vec<Effect>) {
-        for segment in self.owned_by(node) {
+        for segment in self.ownerships.owned_by(node) {
             let configured = self
                 .site
                 .segments
@@ -274,33 +313,7 @@ impl Machine {
             return None;
         }
 
-        self.stored_ownership(segment).successor
-    }
-
-    pub(crate) fn renew_session(
-        &mut self,
-        node: NodeId,
-        session: SessionId,
-        seq: u64,
-        effects: &mut Vec<Effect>,
-    ) -> Result<Reply, Rejection> {
-        let Session { seq: newest, .. } = self.sessions.require_live(node, session)?;
-        // A removed node may still run. Refusing its renewals makes it give up its devices.
-        if !self.nodes.contains(node) {
-            return Err(fenced(node, session, msg!(node_was_removed)));
-        }
-        if seq <= newest {
-            // This rejection does not mean that the session is invalid. The node learns the
-            // session's state from the response to the later renewal.
-            return Err(Rejection::new(
-                ErrorCode::AlreadyDecided,
-                msg!(renewal_outdated, seq, session, newest),
-            ));
-        }
-
-        self.sessions.renew(&self.context(), node, seq);
-        effects.push(Effect::SessionRenewed { node });
-        Ok(Reply::Done)
+        self.ownerships.stored(segment).successor
     }
 
     pub(crate) fn expire_session(
@@ -318,7 +331,7 @@ impl Machine {
         }
 
         let name = self.node_name(node);
-        self.audit_session(&name, msg!(session_expired, session, seq));
+        self.write_audit(session_event(&name, msg!(session_expired, session, seq)));
 
         self.close_session(node, TakeoverCause::SessionExpired, effects);
         self.raise_node_lost(node, effects);
@@ -334,7 +347,7 @@ impl Machine {
         self.sessions.require_live(node, session)?;
 
         let name = self.node_name(node);
-        self.audit_session(&name, msg!(session_ended, session));
+        self.write_audit(session_event(&name, msg!(session_ended, session)));
         self.close_session(node, TakeoverCause::SessionEnded, effects);
         Ok(Reply::Done)
     }
@@ -355,7 +368,7 @@ impl Machine {
 
         self.end_device_moves(session.id, u64::MAX, effects);
         self.reassign_segments(
-            self.owned_by(node),
+            self.ownerships.owned_by(node),
             OwnerExit {
                 cause,
                 last_renewal,
@@ -369,16 +382,6 @@ impl Machine {
         }
         self.review_placement(effects);
     }
-
-    fn audit_session(&mut self, node: &str, detail: Message) {
-        self.write_audit(AuditEvent {
-            actor: SYSTEM_ACTOR,
-            action: "session",
-            target: node,
-            detail,
-            reason: "",
-        });
-    }
 }
 
 fn fenced(node: NodeId, session: SessionId, reason: Message) -> Rejection {
@@ -386,4 +389,14 @@ fn fenced(node: NodeId, session: SessionId, reason: Message) -> Rejection {
         ErrorCode::Fenced,
         msg!(session_not_alive, session, node, reason),
     )
+}
+
+fn session_event(node: &str, detail: Message) -> AuditEvent<'_> {
+    AuditEvent {
+        actor: SYSTEM_ACTOR,
+        action: "session",
+        target: node,
+        detail,
+        reason: "",
+    }
 }

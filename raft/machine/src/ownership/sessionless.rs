@@ -15,66 +15,77 @@
 //!
 //! No node controls a device under such an assignment, and [`Machine::ownership`] hides it. It only
 //! determines whose reports are accepted.
+//!
+//! [`Machine::ownership`]: crate::Machine::ownership
 
-use crate::Machine;
-use crate::audit::{AuditEvent, SYSTEM_ACTOR};
+use crate::audit::{AuditEvent, AuditLog, SYSTEM_ACTOR};
+use crate::cluster::nodes::Nodes;
+use crate::context::Context;
 use crate::ownership::reaches;
+use crate::ownership::table::Ownerships;
 use crate::reply::Effect;
 use crate::state::Ownership;
-use labkeeper_model::{Name, NodeId, SessionId, msg};
+use labkeeper_model::site::SiteSpec;
+use labkeeper_model::{Name, NodeId, msg};
 use std::collections::BTreeMap;
 
-impl Machine {
-    /// Returns whether no session was ever opened.
-    pub(crate) fn is_sessionless(&self) -> bool {
-        self.sessions.last_id() == SessionId(0)
-    }
-
+impl Ownerships {
     /// Assigns every segment by the sessionless rules.
-    pub(crate) fn assign_without_sessions(&mut self, effects: &mut Vec<Effect>) {
-        let assignment = self.sessionless_assignment();
-        let unconfigured = self
-            .ownerships
-            .keys()
-            .filter(|segment| !self.site.segments.contains_key(segment.as_str()));
-        let unassigned: Vec<(String, Option<NodeId>)> = unconfigured
-            .map(|segment| (segment.clone(), None))
-            .collect();
+    pub(super) fn assign_without_sessions(
+        &mut self,
+        context: &Context,
+        nodes: &Nodes,
+        audit: &mut AuditLog,
+        effects: &mut Vec<Effect>,
+    ) {
+        let assignment = self.sessionless_assignment(&context.site, nodes);
+        let removed = self.removed_segments(&context.site);
+        let unassigned = removed.into_iter().map(|segment| (segment, None));
         let wanted = assignment
             .into_iter()
             .map(|(segment, owner)| (segment.to_string(), owner));
 
-        for (segment, owner) in unassigned.into_iter().chain(wanted) {
-            self.assign_sessionless(segment, owner, effects);
+        for (segment, owner) in unassigned.chain(wanted) {
+            self.assign_sessionless(context, nodes, audit, segment, owner, effects);
         }
     }
 
     /// Removes every sessionless assignment. From here on, only a node with a session can own a
     /// segment.
-    pub(crate) fn end_sessionless_mode(&mut self, effects: &mut Vec<Effect>) {
+    pub(super) fn end_sessionless_mode(
+        &mut self,
+        context: &Context,
+        nodes: &Nodes,
+        audit: &mut AuditLog,
+        effects: &mut Vec<Effect>,
+    ) {
         let owned: Vec<String> = self
-            .ownerships
+            .by_segment()
             .iter()
             .filter(|(_, ownership)| ownership.owner.is_some())
             .map(|(segment, _)| segment.clone())
             .collect();
 
         for segment in owned {
-            self.assign_sessionless(segment, None, effects);
+            self.assign_sessionless(context, nodes, audit, segment, None, effects);
         }
     }
 
     /// Returns the owner that each configured segment should have.
-    fn sessionless_assignment(&self) -> BTreeMap<Name, Option<NodeId>> {
+    fn sessionless_assignment(
+        &self,
+        site: &SiteSpec,
+        nodes: &Nodes,
+    ) -> BTreeMap<Name, Option<NodeId>> {
         let mut assignment = BTreeMap::new();
         let mut unplaced = Vec::new();
-        for (segment, spec) in &self.site.segments {
-            let current_owner = self.stored_ownership(segment.as_str()).owner;
-            let current_node = current_owner.and_then(|id| self.nodes.get(id));
+        for (segment, spec) in &site.segments {
+            let current_owner = self.stored(segment.as_str()).owner;
+            let current_node = current_owner.and_then(|id| nodes.get(id));
 
             if let Some(home) = &spec.home {
-                let owner = self
-                    .node_by_name(home.as_str())
+                let owner = nodes
+                    .by_name(home.as_str())
                     .filter(|(_, node)| reaches(node, segment))
                     .map(|(id, _)| id);
                 assignment.insert(segment.clone(), owner);
@@ -85,14 +96,13 @@ impl Machine {
             }
         }
 
-        let mut load: BTreeMap<NodeId, usize> = self.nodes.ids().map(|id| (*id, 0)).collect();
+        let mut load: BTreeMap<NodeId, usize> = nodes.ids().map(|id| (*id, 0)).collect();
         for owner in assignment.values().flatten() {
             *load.entry(*owner).or_default() += 1;
         }
 
         for segment in unplaced {
-            let candidates = self
-                .nodes
+            let candidates = nodes
                 .iter()
                 .filter(|(_, node)| reaches(node, segment))
                 .map(|(id, _)| *id);
@@ -108,11 +118,14 @@ impl Machine {
 
     fn assign_sessionless(
         &mut self,
+        context: &Context,
+        nodes: &Nodes,
+        audit: &mut AuditLog,
         segment: String,
         owner: Option<NodeId>,
         effects: &mut Vec<Effect>,
     ) {
-        let before = self.stored_ownership(&segment);
+        let before = self.stored(&segment);
         if before.owner == owner {
             return;
         }
@@ -128,19 +141,22 @@ impl Machine {
 
         let detail = msg!(
             owner_assigned,
-            self.owner_name(before.owner),
-            self.owner_name(owner),
+            nodes.owner_name(before.owner),
+            nodes.owner_name(owner),
             after.epoch
         );
-        self.write_audit(AuditEvent {
-            actor: SYSTEM_ACTOR,
-            action: "ownership",
-            target: &segment,
-            detail,
-            reason: "",
-        });
+        audit.write(
+            context,
+            AuditEvent {
+                actor: SYSTEM_ACTOR,
+                action: "ownership",
+                target: &segment,
+                detail,
+                reason: "",
+            },
+        );
 
-        self.ownerships.insert(segment.clone(), after);
+        self.set(&segment, after);
         effects.push(Effect::OwnershipChanged { segment });
     }
 }

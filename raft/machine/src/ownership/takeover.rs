@@ -30,7 +30,7 @@ impl Machine {
             segment: segment.to_owned(),
             from: vacancy.map(|vacancy| vacancy.from),
             to,
-            epoch: self.stored_ownership(segment).epoch,
+            epoch: self.ownerships.stored(segment).epoch,
             cause: vacancy.map_or(TakeoverCause::FirstOwner, |vacancy| vacancy.cause),
             last_renewal: vacancy.map(|vacancy| vacancy.last_renewal),
             ended: vacancy.map(|vacancy| vacancy.since),
@@ -74,20 +74,6 @@ impl Machine {
             .filter(move |record| record.segment == segment)
     }
 
-    /// Returns the time of a grant, for comparisons with timers. A correction of the time moves it
-    /// with them while the grant is in force.
-    pub(super) fn granted_at(&self, takeover: &TakeoverRecord) -> Timestamp {
-        self.in_force_since(takeover).unwrap_or(takeover.assigned)
-    }
-
-    /// Returns `None` once the grant has ended. The node's later reach reports say nothing about
-    /// this takeover.
-    fn in_force_since(&self, takeover: &TakeoverRecord) -> Option<Timestamp> {
-        let ownership = self.stored_ownership(&takeover.segment);
-        let is_in_force = ownership.owner == Some(takeover.to) && ownership.epoch == takeover.epoch;
-        is_in_force.then_some(ownership.since)
-    }
-
     /// Returns the takeovers of a segment since an owner last gained control of it, newest first.
     pub fn takeovers_without_control(
         &self,
@@ -111,10 +97,12 @@ impl Machine {
             return true;
         }
 
-        self.in_force_since(takeover).is_some_and(|since| {
-            self.reach
-                .is_good_since(&takeover.segment, takeover.to, since)
-        })
+        self.ownerships
+            .in_force_since(takeover)
+            .is_some_and(|since| {
+                self.reach
+                    .is_good_since(&takeover.segment, takeover.to, since)
+            })
     }
 
     /// A program starts on any node, so it does not count.
@@ -163,7 +151,8 @@ impl Machine {
         reported: TakeoverReport,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
-        self.require_owner(node, segment, epoch)?;
+        self.ownerships
+            .require_owner(&self.nodes, node, segment, epoch)?;
 
         let is_unreported = |record: &&mut Arc<TakeoverRecord>| {
             record.segment == segment && record.epoch == epoch && record.report.is_none()
@@ -230,7 +219,7 @@ impl Machine {
         };
 
         let elapsed_ms = |time: Timestamp| time.saturating_since(takeover.began()).as_millis();
-        let from = self.owner_name(takeover.from);
+        let from = self.nodes.owner_name(takeover.from);
         let detail = msg!(
             takeover_completed,
             from,

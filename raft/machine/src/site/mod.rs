@@ -89,7 +89,10 @@ impl Machine {
             .iter()
             .all(|problem| problem.severity != Severity::Error);
         if is_valid {
-            problems.extend(self.address_errors(site));
+            let errors = self
+                .ownerships
+                .address_errors(self.feature_level, &self.nodes, site);
+            problems.extend(errors);
         }
         problems
     }
@@ -250,18 +253,17 @@ impl Machine {
         moved: &BTreeSet<(Name, Name)>,
         effects: &mut Vec<Effect>,
     ) {
-        if self.is_sessionless() {
+        if self.sessions.is_sessionless() {
             return;
         }
 
         for (from, to) in moved {
-            let previous_epoch = self.stored_ownership(from.as_str()).epoch;
-            let ownership = self.ownerships.entry(to.to_string()).or_default();
-            ownership.epoch = ownership.epoch.max(previous_epoch);
+            let previous_epoch = self.ownerships.stored(from.as_str()).epoch;
+            self.ownerships.raise_epoch(to.as_str(), previous_epoch);
         }
 
         for to in moved.iter().map(|(_, to)| to).collect::<BTreeSet<_>>() {
-            let owner = self.stored_ownership(to.as_str()).owner;
+            let owner = self.ownerships.stored(to.as_str()).owner;
             let session = owner.and_then(|owner| self.sessions.get(owner));
             if let Some(last_renewal) = session.map(|session| session.renewed) {
                 self.grant(

@@ -219,7 +219,8 @@ impl Machine {
 
         let (_, sent) = *record.steps.first()?;
         let owned_since = self
-            .stored_ownership(self.site.devices.get(device)?.segment.as_str())
+            .ownerships
+            .stored(self.site.devices.get(device)?.segment.as_str())
             .since;
         let has_returned = record.state() == CommandState::Written;
         (!has_returned && owned_since <= sent && self.time < sent.saturating_add(*wait))

@@ -58,7 +58,7 @@ impl Machine {
 
         // An owner may write a setpoint or a stop before it reports the write. For another action,
         // it reports before it writes.
-        let was_owned = self.stored_ownership(record.tag.segment()).epoch > Epoch(0);
+        let was_owned = self.ownerships.stored(record.tag.segment()).epoch > Epoch(0);
         let is_certainly_unsent =
             (record.kind == CommandKind::Action && !self.is_stop(&record)) || !was_owned;
         let is_waiting =

@@ -373,7 +373,7 @@ impl Machine {
         });
 
         let is_stopped = ramp.state == RampState::Stopping
-            && self.stored_ownership(tag.segment()).owner.is_none();
+            && self.ownerships.stored(tag.segment()).owner.is_none();
         self.operate.ramps.insert(tag.clone(), ramp);
         effects.push(Effect::TagChanged { tag: tag.clone() });
         if is_stopped {
@@ -478,7 +478,8 @@ impl Machine {
     ) -> Result<Reply, Rejection> {
         let (node, segment, epoch) = reporter;
         let (tag, command) = subject;
-        self.require_owner(node, segment, epoch)?;
+        self.ownerships
+            .require_owner(&self.nodes, node, segment, epoch)?;
 
         // A late report about an earlier command must not change the ramp of a newer setpoint.
         let active = self
