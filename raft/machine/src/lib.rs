@@ -120,8 +120,8 @@ pub use state::{
 };
 
 use labkeeper_model::site::SiteSpec;
-use labkeeper_model::{ErrorCode, LogIndex, Name, TagPath, Timestamp, msg};
-use std::collections::{BTreeMap, VecDeque};
+use labkeeper_model::{ErrorCode, LogIndex, TagPath, Timestamp, msg};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The replicated state of a site. [`Machine::apply`] changes it. Records are reference-counted, so
@@ -145,12 +145,11 @@ pub struct Machine {
     sessions: ownership::session::Sessions,
     reach: ownership::reach::Reach,
     paths: ownership::paths::Paths,
-    /// Oldest first.
-    takeovers: VecDeque<Arc<TakeoverRecord>>,
+    takeovers: ownership::takeover::Takeovers,
     holds: BTreeMap<TagPath, Hold>,
     drifts: BTreeMap<TagPath, Drift>,
-    quarantined: BTreeMap<Name, Quarantine>,
-    device_moves: DeviceMoves,
+    quarantines: ownership::quarantine::Quarantines,
+    pending_moves: ownership::device_moves::PendingMoves,
     setpoints: state::Setpoints,
     commands: commands::CommandTable,
     audit: audit::AuditLog,

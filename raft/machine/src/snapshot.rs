@@ -11,10 +11,13 @@ use crate::access::Caller;
 use crate::audit::AuditLog;
 use crate::cluster::nodes::Nodes;
 use crate::commands::CommandTable;
+use crate::ownership::device_moves::PendingMoves;
 use crate::ownership::paths::Paths;
+use crate::ownership::quarantine::Quarantines;
 use crate::ownership::reach::Reach;
 use crate::ownership::session::Sessions;
 use crate::ownership::table::Ownerships;
+use crate::ownership::takeover::Takeovers;
 use crate::site::versions::SiteHistory;
 use crate::{Dump, Machine, ViolationLog};
 use std::sync::Arc;
@@ -48,8 +51,8 @@ impl Machine {
             takeovers: self.takeovers.iter().map(Arc::clone).collect(),
             holds: self.holds.clone(),
             drifts: self.drifts.clone(),
-            quarantined: self.quarantined.clone(),
-            device_moves: self.device_moves.clone(),
+            quarantined: self.quarantines.by_device().clone(),
+            device_moves: self.pending_moves.by_address().clone(),
             setpoints: self.setpoints.clone(),
             commands: self.commands.stored().cloned().collect(),
             audit: self.audit.entries().map(Arc::clone).collect(),
@@ -92,11 +95,11 @@ impl Machine {
             sessions: Sessions::restore(dump.sessions, dump.last_session),
             reach: Reach::restore(dump.reach_reports, dump.cooldowns),
             paths: Paths::restore(dump.path_reports),
-            takeovers: dump.takeovers.into(),
+            takeovers: Takeovers::restore(dump.takeovers),
             holds: dump.holds,
             drifts: dump.drifts,
-            quarantined: dump.quarantined,
-            device_moves: dump.device_moves,
+            quarantines: Quarantines::restore(dump.quarantined),
+            pending_moves: PendingMoves::restore(dump.device_moves),
             setpoints: dump.setpoints,
             commands: CommandTable::default(),
             audit: AuditLog::restore(dump.audit, dump.audit_next, dump.audit_anchor),

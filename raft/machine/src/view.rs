@@ -184,12 +184,12 @@ impl Machine {
 
     /// Returns a device's quarantine, if it has one.
     pub fn quarantine(&self, device: &str) -> Option<&Quarantine> {
-        self.quarantined.get(device)
+        self.quarantines.get(device)
     }
 
     /// Returns every quarantined device, ordered by name.
     pub fn quarantined(&self) -> impl Iterator<Item = (&Name, &Quarantine)> {
-        self.quarantined.iter()
+        self.quarantines.by_device().iter()
     }
 
     /// Returns a tag's setpoint; `None` if it was never set or the site has no such tag.

@@ -210,7 +210,8 @@ impl StateChecker<'_> {
         });
 
         let unknown = machine
-            .quarantined
+            .quarantines
+            .by_device()
             .keys()
             .find(|device| !machine.site.devices.contains_key(*device));
         self.check(unknown.is_none(), Invariant::RecordsConfigured, || {

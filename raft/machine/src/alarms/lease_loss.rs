@@ -9,7 +9,7 @@ use super::system;
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::forced::message_groups;
 use crate::reply::{Effect, Rejection, Reply};
-use crate::state::{ReconcileOutcome, TakeoverCause, TakeoverRecord};
+use crate::state::ReconcileOutcome;
 use crate::text::{MESSAGE_LEN_MAX, short_list, time_of_day};
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::OnLeaseLoss;
@@ -139,7 +139,7 @@ impl Machine {
             return;
         };
 
-        let Some(takeover) = self.takeover_after_loss(tag.segment(), epoch) else {
+        let Some(takeover) = self.takeovers.after_loss(tag.segment(), epoch) else {
             return;
         };
         let lost_at = takeover.began();
@@ -186,21 +186,6 @@ impl Machine {
 
             let cause = format!("epoch {} {number}", epoch.0);
             self.raise_event(id, &cause, system::priority(id), text, effects);
-        }
-    }
-
-    /// Returns whether the grant of this epoch has followed the loss of an owner.
-    pub(crate) fn was_owner_lost(&self, segment: &str, epoch: Epoch) -> bool {
-        self.takeover_after_loss(segment, epoch).is_some()
-    }
-
-    fn takeover_after_loss(&self, segment: &str, epoch: Epoch) -> Option<&TakeoverRecord> {
-        let mut newest_first = self.takeovers.iter().rev();
-        let takeover = newest_first.find(|it| it.segment == segment && it.epoch == epoch)?;
-
-        match takeover.cause {
-            TakeoverCause::SessionExpired | TakeoverCause::Restarted => Some(takeover),
-            _ => None,
         }
     }
 

@@ -5,6 +5,7 @@ use super::rules::{comm_fault_device, is_field_alarm, is_permanent_alarm};
 use super::{Alarms, JournalEntry};
 use crate::Machine;
 use crate::context::Context;
+use crate::ownership::takeover::Takeovers;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{MESSAGE_LEN_MAX, VALUE_LEN_MAX, truncate};
 use labkeeper_alarm::{Alarm, AlarmReport, Condition, Event, State, Transition};
@@ -119,7 +120,7 @@ impl Machine {
         );
         if may_raise
             && comm_fault_device(&self.site, &alarm).is_some()
-            && let Some(until) = self.takeover_grace_until(segment, epoch)
+            && let Some(until) = takeover_grace_until(&self.takeovers, segment, epoch)
         {
             let _ = self.apply_alarm_event(&alarm, Event::TakeoverBegan { until }, effects);
         }
@@ -133,21 +134,6 @@ impl Machine {
             },
             effects,
         );
-    }
-
-    /// Returns until when the takeover under an epoch suppresses communication faults; `None` if
-    /// the owner has reported its completion.
-    fn takeover_grace_until(&self, segment: &str, epoch: Epoch) -> Option<Timestamp> {
-        let record = self
-            .takeovers
-            .iter()
-            .rev()
-            .find(|record| record.segment == segment && record.epoch == epoch)?;
-
-        if record.report.is_some() {
-            return None;
-        }
-        Some(record.assigned.saturating_add(TAKEOVER_GRACE))
     }
 
     /// Ends the suppression of communication faults after a completed takeover. If a device is
@@ -231,4 +217,15 @@ fn sanitize(report: AlarmReport) -> AlarmReport {
         | AlarmReport::Good
         | AlarmReport::Suppressed(_) => report,
     }
+}
+
+/// Returns until when the takeover under an epoch suppresses communication faults; `None` if
+/// the owner has reported its completion.
+fn takeover_grace_until(takeovers: &Takeovers, segment: &str, epoch: Epoch) -> Option<Timestamp> {
+    let record = takeovers.under_epoch(segment, epoch)?;
+
+    if record.report.is_some() {
+        return None;
+    }
+    Some(record.assigned.saturating_add(TAKEOVER_GRACE))
 }

@@ -334,13 +334,14 @@ impl Machine {
 
     fn update_quarantine_alarms(&mut self, effects: &mut Vec<Effect>) {
         for alarm in self.alarms.ids_of_kind(SystemAlarm::Quarantined) {
-            if parts(&alarm).is_none_or(|(_, device)| !self.quarantined.contains_key(device)) {
+            if parts(&alarm).is_none_or(|(_, device)| self.quarantines.get(device).is_none()) {
                 self.set_internal_alarm(&alarm, false, priority(&alarm), "", effects);
             }
         }
 
         let quarantined: Vec<(Name, String)> = self
-            .quarantined
+            .quarantines
+            .by_device()
             .iter()
             .map(|(device, quarantine)| (device.clone(), quarantine.reason.clone()))
             .collect();

@@ -142,13 +142,17 @@ impl Machine {
     /// Returns whether a segment's owner got its epoch directly from itself, as it does when the
     /// time is set back.
     pub fn has_kept_owner(&self, segment: &str) -> bool {
-        self.takeovers_of(segment).next().is_some_and(keeps_owner)
+        self.takeovers
+            .of_segment(segment)
+            .next()
+            .is_some_and(keeps_owner)
     }
 
     /// Returns the epoch of a segment's last recorded takeover. An epoch that the owner got
     /// directly from itself does not count.
     pub fn takeover_epoch(&self, segment: &str) -> Option<Epoch> {
-        self.takeovers_of(segment)
+        self.takeovers
+            .of_segment(segment)
             .find(|takeover| !keeps_owner(takeover))
             .map(|takeover| takeover.epoch)
     }
@@ -303,11 +307,7 @@ impl Machine {
 
         step.adjust_dates(self.holds.values_mut().map(|hold| &mut hold.since));
         step.adjust_dates(self.drifts.values_mut().map(|drift| &mut drift.since));
-        step.adjust_dates(
-            self.quarantined
-                .values_mut()
-                .map(|quarantine| &mut quarantine.since),
-        );
+        self.quarantines.correct_times(step);
     }
 
     /// Moves the steps of a command with its deadline, because its settling time and its retention

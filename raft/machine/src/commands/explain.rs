@@ -229,7 +229,7 @@ impl Machine {
     /// the command.
     fn explain_owner(&self, tag: &TagPath) -> Vec<Explanation> {
         let mut explanations = Vec::new();
-        if let Some(quarantine) = self.quarantined.get(tag.device()) {
+        if let Some(quarantine) = self.quarantines.get(tag.device()) {
             let message = format!("{} is quarantined: {}", tag.device(), quarantine.reason);
             explanations.push(Explanation::delays("device", message));
         }

@@ -142,7 +142,8 @@ impl Machine {
         }
 
         let takeover = self
-            .takeovers_of(tag.segment())
+            .takeovers
+            .of_segment(tag.segment())
             .find(|takeover| takeover.assigned <= drift.since);
         takeover.is_some_and(|takeover| {
             matches!(

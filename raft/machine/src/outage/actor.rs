@@ -94,7 +94,7 @@ impl Machine {
     /// message has switched on.
     fn was_set_since_takeover(&self, due: &TagPath) -> bool {
         let time = self.setpoints.get(due).and_then(|setpoint| setpoint.time);
-        time.zip(self.takeovers_of(due.segment()).next())
+        time.zip(self.takeovers.of_segment(due.segment()).next())
             .is_some_and(|(time, takeover)| time > takeover.assigned)
     }
 

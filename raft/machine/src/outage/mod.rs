@@ -171,7 +171,7 @@ impl Machine {
     pub(crate) fn suspend_for_takeover(&mut self, effects: &mut Vec<Effect>) {
         let Some(takeover) = self
             .takeovers
-            .back()
+            .newest()
             .filter(|takeover| takeover.from.is_some())
             .cloned()
         else {
@@ -199,7 +199,8 @@ impl Machine {
             return;
         };
         let Some(takeover) = self
-            .takeovers_of(tag.segment())
+            .takeovers
+            .of_segment(tag.segment())
             .next()
             .filter(|takeover| takeover.assigned >= requested)
         else {

@@ -62,7 +62,7 @@ impl Machine {
         }
 
         let set_at = self.setpoints.get(tag)?.time?;
-        let takeover = self.takeovers_of(tag.segment()).next()?;
+        let takeover = self.takeovers.of_segment(tag.segment()).next()?;
         (takeover.assigned > set_at).then_some(takeover.log_index)
     }
 

@@ -26,7 +26,8 @@ impl Machine {
     /// Returns how long a command's segment has lacked an owner since the commit; `None` without a
     /// takeover.
     pub fn time_without_owner(&self, record: &TagCommand) -> Option<Duration> {
-        self.takeovers_of(record.tag.segment())
+        self.takeovers
+            .of_segment(record.tag.segment())
             .filter(|takeover| takeover.log_index > record.log_index)
             .map(|takeover| {
                 takeover

@@ -16,6 +16,8 @@
 //! No clock is involved. The owner repeats its confirmation for as long as the state shows a
 //! pending move, so a lost confirmation is sent again.
 
+use crate::context::Context;
+use crate::ownership::table::Ownerships;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::SiteSpec;
@@ -26,44 +28,47 @@ use std::collections::{BTreeMap, BTreeSet};
 /// configuration version in which the device left that session's segment.
 pub type DeviceMoves = BTreeMap<String, BTreeMap<SessionId, u64>>;
 
-impl Machine {
-    /// Returns whether a session other than `session` may still control the device at this address.
-    pub fn is_move_pending(&self, address: &str, session: SessionId) -> bool {
-        self.device_moves
-            .get(address)
-            .is_some_and(|sessions| sessions.keys().any(|other| *other != session))
+/// The moved devices that their previous owners have not released yet.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PendingMoves {
+    by_address: DeviceMoves,
+}
+
+impl PendingMoves {
+    pub(crate) fn restore(by_address: DeviceMoves) -> Self {
+        Self { by_address }
     }
 
-    /// Returns the configuration version that a session's node must confirm to free its moved
-    /// devices; `None` if it has no pending moves.
-    pub fn site_version_to_confirm(&self, session: SessionId) -> Option<u64> {
-        self.device_moves
-            .values()
-            .filter_map(|sessions| sessions.get(&session))
-            .copied()
-            .max()
+    pub(crate) fn by_address(&self) -> &DeviceMoves {
+        &self.by_address
     }
 
     /// Records the devices that leave an owned segment when the configuration `next` is applied as
     /// `version`.
-    pub(crate) fn record_device_moves(&mut self, next: &SiteSpec, version: u64) {
+    pub(crate) fn record(
+        &mut self,
+        context: &Context,
+        ownerships: &Ownerships,
+        next: &SiteSpec,
+        version: u64,
+    ) {
         let unmoved: BTreeSet<(&str, &str)> = next
             .devices
             .values()
             .map(|device| (device.segment.as_str(), device.address.as_str()))
             .collect();
-        let leaving = self.site.devices.values().filter(|device| {
+        let leaving = context.site.devices.values().filter(|device| {
             !unmoved.contains(&(device.segment.as_str(), device.address.as_str()))
         });
 
         // A writable device can also leave a gateway or broker at which its segment keeps other
         // devices.
-        let moving = self.site.devices.iter().filter(|(name, device)| {
+        let moving = context.site.devices.iter().filter(|(name, device)| {
             let changes_segment = next
                 .devices
                 .get(*name)
                 .is_some_and(|next| next.segment != device.segment);
-            self.feature_level() >= FeatureLevel::Four
+            context.feature_level >= FeatureLevel::Four
                 && changes_segment
                 && device.tags.values().any(|tag| tag.access.is_writable())
         });
@@ -71,7 +76,7 @@ impl Machine {
         let controlled: Vec<(String, SessionId)> = leaving
             .chain(moving.map(|(_, device)| device))
             .map(|device| {
-                let ownership = self.ownerships.stored(device.segment.as_str());
+                let ownership = ownerships.stored(device.segment.as_str());
                 (device.address.clone(), ownership.session)
             })
             // A segment without a session has no owner that could confirm the release.
@@ -79,11 +84,46 @@ impl Machine {
             .collect();
 
         for (address, session) in controlled {
-            self.device_moves
+            self.by_address
                 .entry(address)
                 .or_default()
                 .insert(session, version);
         }
+    }
+
+    /// Ends a session's pending moves up to this configuration version. When the session has ended,
+    /// the caller passes the maximum version.
+    pub(super) fn end(&mut self, session: SessionId, version: u64, effects: &mut Vec<Effect>) {
+        let before = self.by_address.len();
+        self.by_address.retain(|_, sessions| {
+            sessions.retain(|previous, left_in| *previous != session || *left_in > version);
+            !sessions.is_empty()
+        });
+
+        if self.by_address.len() != before {
+            effects.push(Effect::SiteChanged);
+        }
+    }
+}
+
+impl Machine {
+    /// Returns whether a session other than `session` may still control the device at this address.
+    pub fn is_move_pending(&self, address: &str, session: SessionId) -> bool {
+        self.pending_moves
+            .by_address()
+            .get(address)
+            .is_some_and(|sessions| sessions.keys().any(|other| *other != session))
+    }
+
+    /// Returns the configuration version that a session's node must confirm to free its moved
+    /// devices; `None` if it has no pending moves.
+    pub fn site_version_to_confirm(&self, session: SessionId) -> Option<u64> {
+        self.pending_moves
+            .by_address()
+            .values()
+            .filter_map(|sessions| sessions.get(&session))
+            .copied()
+            .max()
     }
 
     /// Handles an owner's confirmation that it runs this configuration version or a later one. The
@@ -96,26 +136,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         self.sessions.require_live(node, session)?;
-        self.end_device_moves(session, version, effects);
+        self.pending_moves.end(session, version, effects);
         Ok(Reply::Done)
-    }
-
-    /// Ends a session's pending moves up to this configuration version. When the session has ended,
-    /// the caller passes the maximum version.
-    pub(crate) fn end_device_moves(
-        &mut self,
-        session: SessionId,
-        version: u64,
-        effects: &mut Vec<Effect>,
-    ) {
-        let before = self.device_moves.len();
-        self.device_moves.retain(|_, sessions| {
-            sessions.retain(|previous, left_in| *previous != session || *left_in > version);
-            !sessions.is_empty()
-        });
-
-        if self.device_moves.len() != before {
-            effects.push(Effect::SiteChanged);
-        }
     }
 }

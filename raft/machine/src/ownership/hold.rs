@@ -121,7 +121,7 @@ impl Machine {
             return Some(earlier.reason);
         }
 
-        let takeover = self.takeovers_of(path.segment()).next();
+        let takeover = self.takeovers.of_segment(path.segment()).next();
         if let Some(takeover) = takeover
             && self.is_too_late_to_reassert(path, takeover.last_controlled())
         {

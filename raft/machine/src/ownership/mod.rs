@@ -192,7 +192,8 @@ impl Machine {
         });
 
         self.paths.outdate(segment);
-        self.end_quarantines(segment, effects);
+        self.quarantines
+            .end_after_grant(&self.context(), segment, &mut self.audit, effects);
 
         if let Some(to) = owner {
             self.begin_takeover(segment, to, vacancy);

@@ -4,12 +4,124 @@
 //! the same node after a restart, tries the device again.
 
 use crate::Machine;
-use crate::audit::{AuditEvent, SYSTEM_ACTOR};
+use crate::audit::{AuditEvent, AuditLog, SYSTEM_ACTOR};
+use crate::cluster::time_correction::TimeStep;
+use crate::context::Context;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::Quarantine;
 use crate::text::{MESSAGE_LEN_MAX, truncate};
-use labkeeper_model::site::DeviceSpec;
+use labkeeper_model::site::{DeviceSpec, SiteSpec};
 use labkeeper_model::{Epoch, ErrorCode, Message, Name, NodeId, msg};
+use std::collections::BTreeMap;
+
+/// The quarantined devices.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Quarantines {
+    by_device: BTreeMap<Name, Quarantine>,
+}
+
+impl Quarantines {
+    pub(crate) fn restore(by_device: BTreeMap<Name, Quarantine>) -> Self {
+        Self { by_device }
+    }
+
+    pub(crate) fn by_device(&self) -> &BTreeMap<Name, Quarantine> {
+        &self.by_device
+    }
+
+    pub(crate) fn get(&self, device: &str) -> Option<&Quarantine> {
+        self.by_device.get(device)
+    }
+
+    /// Applies an owner's report. Without a reason, it ends the quarantine.
+    fn report(
+        &mut self,
+        context: &Context,
+        (node, segment, epoch): (NodeId, Name, Epoch),
+        device: Name,
+        reason: Option<String>,
+        audit: &mut AuditLog,
+        effects: &mut Vec<Effect>,
+    ) {
+        let reason = reason.map(|reason| truncate(reason, MESSAGE_LEN_MAX));
+        let current_reason = self
+            .by_device
+            .get(&device)
+            .map(|quarantine| &quarantine.reason);
+        // A repeated report must not add an audit entry, or change when the quarantine began.
+        if current_reason == reason.as_ref() {
+            return;
+        }
+
+        match reason {
+            Some(reason) => {
+                audit.write(
+                    context,
+                    quarantine_event(&device, msg!(quarantined, reason)),
+                );
+                self.by_device.insert(
+                    device.clone(),
+                    Quarantine {
+                        node,
+                        epoch,
+                        since: context.time,
+                        reason,
+                        segment,
+                    },
+                );
+            }
+            None => {
+                audit.write(
+                    context,
+                    quarantine_event(&device, msg!(quarantine_released)),
+                );
+                self.by_device.remove(&device);
+            }
+        }
+
+        effects.push(Effect::DeviceChanged { device });
+    }
+
+    /// Ends the quarantines of a segment after a new grant.
+    pub(super) fn end_after_grant(
+        &mut self,
+        context: &Context,
+        segment: &str,
+        audit: &mut AuditLog,
+        effects: &mut Vec<Effect>,
+    ) {
+        let devices: Vec<Name> = self
+            .by_device
+            .iter()
+            .filter(|(_, quarantine)| quarantine.segment.as_str() == segment)
+            .map(|(device, _)| device.clone())
+            .collect();
+
+        for device in devices {
+            self.by_device.remove(&device);
+            let detail = msg!(quarantine_ended_by_takeover, segment);
+            audit.write(context, quarantine_event(&device, detail));
+            effects.push(Effect::DeviceChanged { device });
+        }
+    }
+
+    /// Forgets the devices that the site does not have, or that have changed their segment.
+    pub(crate) fn drop_unconfigured(&mut self, site: &SiteSpec) {
+        self.by_device.retain(|device, quarantine| {
+            site.devices
+                .get(device)
+                .is_some_and(|spec| spec.segment == quarantine.segment)
+        });
+    }
+
+    pub(crate) fn correct_times(&mut self, step: TimeStep) {
+        step.adjust_dates(
+            self.by_device
+                .values_mut()
+                .map(|quarantine| &mut quarantine.since),
+        );
+    }
+}
 
 impl Machine {
     pub(crate) fn set_quarantine(
@@ -30,60 +142,21 @@ impl Machine {
         self.ownerships
             .require_owner(&self.nodes, node, segment.as_str(), epoch)?;
 
-        let reason = reason.map(|reason| truncate(reason, MESSAGE_LEN_MAX));
-        let current_reason = self
-            .quarantined
-            .get(&device)
-            .map(|quarantine| &quarantine.reason);
-        // A repeated report must not add an audit entry, or change when the quarantine began.
-        if current_reason == reason.as_ref() {
-            return Ok(Reply::Done);
-        }
-
-        match reason {
-            Some(reason) => {
-                self.audit_quarantine(&device, msg!(quarantined, reason));
-                self.quarantined.insert(
-                    device.clone(),
-                    Quarantine {
-                        node,
-                        epoch,
-                        since: self.time,
-                        reason,
-                        segment,
-                    },
-                );
-            }
-            None => {
-                self.audit_quarantine(&device, msg!(quarantine_released));
-                self.quarantined.remove(&device);
-            }
-        }
-
-        effects.push(Effect::DeviceChanged { device });
+        self.quarantines.report(
+            &self.context(),
+            (node, segment, epoch),
+            device,
+            reason,
+            &mut self.audit,
+            effects,
+        );
         Ok(Reply::Done)
-    }
-
-    /// Ends the quarantines of a segment after a new grant.
-    pub(crate) fn end_quarantines(&mut self, segment: &str, effects: &mut Vec<Effect>) {
-        let devices: Vec<Name> = self
-            .quarantined
-            .iter()
-            .filter(|(_, quarantine)| quarantine.segment.as_str() == segment)
-            .map(|(device, _)| device.clone())
-            .collect();
-
-        for device in devices {
-            self.quarantined.remove(&device);
-            self.audit_quarantine(&device, msg!(quarantine_ended_by_takeover, segment));
-            effects.push(Effect::DeviceChanged { device });
-        }
     }
 
     /// Describes how to end the quarantine of a device. Returns `None` if the device is not
     /// quarantined.
     pub fn quarantine_remedy(&self, device: &str) -> Option<String> {
-        let Quarantine { node, segment, .. } = self.quarantined.get(device)?;
+        let Quarantine { node, segment, .. } = self.quarantines.get(device)?;
         let node = self.node_name(*node);
         let bus = DeviceSpec::bus_name(&self.site.devices.get(device)?.address);
 
@@ -93,14 +166,14 @@ impl Machine {
              A device that was quarantined for its own failures is also retried every few minutes."
         ))
     }
+}
 
-    fn audit_quarantine(&mut self, device: &Name, detail: Message) {
-        self.write_audit(AuditEvent {
-            actor: SYSTEM_ACTOR,
-            action: "quarantine",
-            target: device.as_str(),
-            detail,
-            reason: "",
-        });
+fn quarantine_event(device: &Name, detail: Message) -> AuditEvent<'_> {
+    AuditEvent {
+        actor: SYSTEM_ACTOR,
+        action: "quarantine",
+        target: device.as_str(),
+        detail,
+        reason: "",
     }
 }

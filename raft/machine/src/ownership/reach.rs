@@ -239,7 +239,12 @@ impl Machine {
 
         self.reach
             .store(update.segment, update.node, report, effects);
-        self.store_takeover_result(update.segment);
+        self.takeovers.store_result(
+            &self.context(),
+            &self.ownerships,
+            &self.reach,
+            update.segment,
+        );
         self.undo_failed_drain(update.segment, effects);
         self.review_placement(effects);
         Ok(Reply::Done)
@@ -268,7 +273,8 @@ impl Machine {
         let may_lack_records = self.takeovers.len() >= TAKEOVERS_MAX
             && self
                 .takeovers
-                .get(self.next_evicted_takeover())
+                .iter()
+                .nth(self.next_evicted_takeover())
                 .is_some_and(|oldest| is_recent(oldest));
 
         let is_loss = |record: &TakeoverRecord| {
@@ -277,7 +283,7 @@ impl Machine {
                 && is_recent(record)
         };
 
-        !may_lack_records && !self.takeovers_of(segment).any(is_loss)
+        !may_lack_records && !self.takeovers.of_segment(segment).any(is_loss)
     }
 
     /// Returns the segments that a node should probe and report on. These are the segments whose

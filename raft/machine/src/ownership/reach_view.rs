@@ -66,7 +66,8 @@ impl Machine {
         let ownership = self.ownerships.stored(segment);
 
         let takeover = self
-            .takeovers_of(segment)
+            .takeovers
+            .of_segment(segment)
             .next()
             .and_then(|record| record.report);
         let mut view = ReachView {

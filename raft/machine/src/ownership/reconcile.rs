@@ -46,7 +46,7 @@ impl Machine {
         self.audit_reconciled(segment, &accepted);
 
         let fallen = self.fallen_outputs(&accepted);
-        let is_after_loss = self.was_owner_lost(segment, epoch);
+        let is_after_loss = self.takeovers.after_loss(segment, epoch).is_some();
         let is_fallen = |tag: &TagPath| {
             is_after_loss && fallen.get(tag.device()).is_some_and(|it| it.contains(tag))
         };

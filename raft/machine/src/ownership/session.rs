@@ -256,7 +256,7 @@ impl Machine {
         effects.push(Effect::SessionChanged { node });
 
         if let Some(earlier) = earlier {
-            self.end_device_moves(earlier.id, u64::MAX, effects);
+            self.pending_moves.end(earlier.id, u64::MAX, effects);
             self.regrant_after_restart(
                 node,
                 OwnerExit {
@@ -366,7 +366,7 @@ impl Machine {
         let last_renewal = session.last_timely_renewal();
         effects.push(Effect::SessionChanged { node });
 
-        self.end_device_moves(session.id, u64::MAX, effects);
+        self.pending_moves.end(session.id, u64::MAX, effects);
         self.reassign_segments(
             self.ownerships.owned_by(node),
             OwnerExit {

@@ -128,7 +128,8 @@ impl Machine {
         let moved = self.moves_that_raise_epochs(&site);
 
         let version = self.site_history.next_version();
-        self.record_device_moves(&site, version);
+        self.pending_moves
+            .record(&self.context(), &self.ownerships, &site, version);
         if self.feature_level() >= FeatureLevel::Five {
             self.carry_over(&site, effects);
         }
@@ -213,11 +214,7 @@ impl Machine {
         self.operate.drop_unconfigured(&site);
         self.runs
             .retain(|device, _| crate::runs::is_program(&site, device));
-        self.quarantined.retain(|device, quarantine| {
-            site.devices
-                .get(device)
-                .is_some_and(|spec| spec.segment == quarantine.segment)
-        });
+        self.quarantines.drop_unconfigured(&site);
         self.paths.drop_unconfigured(&self.site, &self.nodes);
         self.reach.drop_unconfigured(&site);
     }
