@@ -120,8 +120,7 @@ pub use state::{
 };
 
 use labkeeper_model::site::SiteSpec;
-use labkeeper_model::{ErrorCode, LogIndex, TagPath, Timestamp, msg};
-use std::collections::BTreeMap;
+use labkeeper_model::{ErrorCode, LogIndex, Timestamp, msg};
 use std::sync::Arc;
 
 /// The replicated state of a site. [`Machine::apply`] changes it. Records are reference-counted, so
@@ -146,8 +145,8 @@ pub struct Machine {
     reach: ownership::reach::Reach,
     paths: ownership::paths::Paths,
     takeovers: ownership::takeover::Takeovers,
-    holds: BTreeMap<TagPath, Hold>,
-    drifts: BTreeMap<TagPath, Drift>,
+    holds: ownership::hold::Holds,
+    drifts: ownership::drift::Drifts,
     quarantines: ownership::quarantine::Quarantines,
     pending_moves: ownership::device_moves::PendingMoves,
     setpoints: state::Setpoints,

@@ -12,6 +12,8 @@ use crate::audit::AuditLog;
 use crate::cluster::nodes::Nodes;
 use crate::commands::CommandTable;
 use crate::ownership::device_moves::PendingMoves;
+use crate::ownership::drift::Drifts;
+use crate::ownership::hold::Holds;
 use crate::ownership::paths::Paths;
 use crate::ownership::quarantine::Quarantines;
 use crate::ownership::reach::Reach;
@@ -49,8 +51,8 @@ impl Machine {
             port_hosts: self.ownerships.port_hosts().clone(),
             cooldowns: self.reach.cooldowns().clone(),
             takeovers: self.takeovers.iter().map(Arc::clone).collect(),
-            holds: self.holds.clone(),
-            drifts: self.drifts.clone(),
+            holds: self.holds.by_tag().clone(),
+            drifts: self.drifts.by_tag().clone(),
             quarantined: self.quarantines.by_device().clone(),
             device_moves: self.pending_moves.by_address().clone(),
             setpoints: self.setpoints.clone(),
@@ -96,8 +98,8 @@ impl Machine {
             reach: Reach::restore(dump.reach_reports, dump.cooldowns),
             paths: Paths::restore(dump.path_reports),
             takeovers: Takeovers::restore(dump.takeovers),
-            holds: dump.holds,
-            drifts: dump.drifts,
+            holds: Holds::restore(dump.holds),
+            drifts: Drifts::restore(dump.drifts),
             quarantines: Quarantines::restore(dump.quarantined),
             pending_moves: PendingMoves::restore(dump.device_moves),
             setpoints: dump.setpoints,

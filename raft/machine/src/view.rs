@@ -169,7 +169,7 @@ impl Machine {
 
     /// Returns every tag that waits for an operator's confirmation, ordered by tag.
     pub fn held_tags(&self) -> impl Iterator<Item = (&TagPath, &Hold)> {
-        self.holds.iter()
+        self.holds.by_tag().iter()
     }
 
     /// Returns how a tag's device differs from its setpoint; `None` if no difference is known.
@@ -179,7 +179,7 @@ impl Machine {
 
     /// Returns every tag whose device is known to differ from its setpoint, ordered by tag.
     pub fn drifts(&self) -> impl Iterator<Item = (&TagPath, &Drift)> {
-        self.drifts.iter()
+        self.drifts.by_tag().iter()
     }
 
     /// Returns a device's quarantine, if it has one.

@@ -202,8 +202,9 @@ impl StateChecker<'_> {
         let machine = self.machine;
         let unconfigured = machine
             .holds
+            .by_tag()
             .keys()
-            .chain(machine.drifts.keys())
+            .chain(machine.drifts.by_tag().keys())
             .find(|tag| machine.site.tag(tag).is_none());
         self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || {
             format!("{unconfigured:?}")

@@ -3,6 +3,7 @@
 
 use super::{AccessOp, AccessState, Credential, Identity};
 use crate::alarms::{interlock_alarm_priority, is_field_alarm};
+use crate::commands::safe_value::is_safe_value;
 use crate::outage::Work;
 use crate::reply::Rejection;
 use crate::run_records::RunOp;
@@ -13,9 +14,7 @@ use crate::{
 use labkeeper_model::access::{AccessTarget, Permission, Role};
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::system_alarm::Subject;
-use labkeeper_model::{
-    AlarmId, ErrorCode, Name, Scope, SystemAlarm, TagPath, Timestamp, Value, msg,
-};
+use labkeeper_model::{AlarmId, ErrorCode, Name, Scope, SystemAlarm, TagPath, Timestamp, msg};
 use std::time::Duration;
 
 /// The longest shelving time for which the `acknowledge` permission is enough: one shift.
@@ -161,7 +160,9 @@ impl Machine {
             _ if !self.requires_auth() => Ok(()),
             // In an emergency there is no time to get permissions: `operate` anywhere is enough to
             // set a safe value, or to pause or stop a ramp.
-            Operation::Setpoint(request) if self.is_safe_value(&request.tag, &request.value) => {
+            Operation::Setpoint(request)
+                if is_safe_value(&self.site, &request.tag, &request.value) =>
+            {
                 caller.require(Permission::Operate, &AccessTarget::Anywhere)
             }
             Operation::Ramp {
@@ -210,7 +211,7 @@ impl Machine {
                 request
                     .rows
                     .iter()
-                    .filter(|row| !self.is_safe_value(&row.tag, &row.value))
+                    .filter(|row| !is_safe_value(&self.site, &row.tag, &row.value))
                     .try_for_each(|row| operate(&row.tag))
             }
             Operation::Select(request) => operate(&request.tag),
@@ -270,12 +271,6 @@ impl Machine {
                 permission, place, ..
             } => caller.require(*permission, place),
         }
-    }
-
-    pub(crate) fn is_safe_value(&self, tag: &TagPath, value: &Value) -> bool {
-        self.site
-            .tag(tag)
-            .is_some_and(|(_, spec)| spec.accept(value).is_ok_and(|value| spec.is_safe(&value)))
     }
 
     /// Returns where an operation on a system alarm needs its permission. The team that gets an

@@ -22,7 +22,11 @@ impl Machine {
         match (kind, kind.subject()) {
             (SystemAlarm::SetpointLost, _) => self.lost_setpoints_of(subject),
             (SystemAlarm::Outage, _) => self.tags_of_paused_work(),
-            (SystemAlarm::OutageHolds, _) => self.tags_held_after_outage().cloned().collect(),
+            (SystemAlarm::OutageHolds, _) => self
+                .holds
+                .tags_held_after_outage(&self.drifts)
+                .cloned()
+                .collect(),
             (_, Subject::Preset) => self.tags_of_failed_restore(subject),
             (_, Subject::Command) => {
                 let command = CommandId::parse(subject).and_then(|id| self.commands.get(&id));

@@ -221,7 +221,7 @@ impl Machine {
             .tolerance;
 
         let was_safe =
-            self.drifts.contains_key(tag) || self.setpoints.get(tag)?.value.within(safe, tolerance);
+            self.drifts.contains(tag) || self.setpoints.get(tag)?.value.within(safe, tolerance);
         Some(!was_safe && outcome.actual()?.within(safe, tolerance))
     }
 }

@@ -18,7 +18,7 @@ use crate::ownership::paths::Paths;
 use crate::ownership::reach::Reach;
 use crate::reply::Effect;
 use crate::runs::fail_restored_runs;
-use crate::state::{CommandKind, Hold, HoldReason, TakeoverCause};
+use crate::state::{CommandKind, HoldReason, TakeoverCause};
 use crate::text::{ACTOR_LEN_MAX, truncate};
 use crate::{EntryStamp, FeatureLevel, Machine, NodeInfo};
 use labkeeper_model::{CommandId, CommandState, ErrorCode, NodeId, Revision, TagPath, msg};
@@ -83,9 +83,7 @@ impl Machine {
     /// Returns whether a tag is held because of a restore. Only a person's command for the safe
     /// value is written to such a tag.
     pub fn has_restore_hold(&self, tag: &TagPath) -> bool {
-        self.holds
-            .get(tag)
-            .is_some_and(|hold| hold.reason == HoldReason::Restored)
+        self.holds.is_held_for(tag, HoldReason::Restored)
     }
 
     /// Turns this into the state of a new single-node cluster, as of an entry after the last one.
@@ -247,15 +245,7 @@ impl Machine {
             let can_be_forced = tag.safe.is_some() || tag.safe_action_value().is_some();
             if is_heartbeat || can_be_forced || self.setpoints.contains_key(&path) {
                 let epoch = self.ownerships.stored(path.segment()).epoch;
-                self.holds.insert(
-                    path,
-                    Hold {
-                        reason,
-                        epoch,
-                        since: self.time,
-                        actual: None,
-                    },
-                );
+                self.holds.place(path, reason, epoch, self.time);
             }
         }
     }

@@ -304,9 +304,8 @@ impl Machine {
         self.sessions.correct_times(step);
         self.ownerships.correct_times(step);
         self.reach.correct_times(step);
-
-        step.adjust_dates(self.holds.values_mut().map(|hold| &mut hold.since));
-        step.adjust_dates(self.drifts.values_mut().map(|drift| &mut drift.since));
+        self.holds.correct_times(step);
+        self.drifts.correct_times(step);
         self.quarantines.correct_times(step);
     }
 

@@ -41,7 +41,7 @@ impl Machine {
             return Err((ErrorCode::OutOfRange, message));
         }
 
-        if let Some(message) = self.hold_refusal(tag, &accepted, actor) {
+        if let Some(message) = self.holds.refusal(&self.context(), tag, &accepted, actor) {
             return Err((ErrorCode::Held, message));
         }
         self.check_control_and_interlocks(tag, &accepted, actor)?;
@@ -60,17 +60,6 @@ impl Machine {
         self.control_locks
             .check_write(&self.context(), tag, accepted, actor)?;
         self.check_interlocks(tag, accepted)
-    }
-
-    /// Describes since when and why a tag is held; `None` if it is not held.
-    pub(crate) fn describe_hold(&self, tag: &TagPath) -> Option<Message> {
-        let hold = self.holds.get(tag)?;
-        Some(msg!(
-            tag_held_because,
-            tag,
-            hold.epoch,
-            hold.reason.describe()
-        ))
     }
 }
 

@@ -88,7 +88,7 @@ impl Machine {
             return self.explain_owner(tag);
         }
         if let Some(safe) = spec.safe_action_value() {
-            let refusal = self.hold_refusal(tag, &safe, actor);
+            let refusal = self.holds.refusal(&self.context(), tag, &safe, actor);
             let hold =
                 refusal.map(|message| Explanation::refuses("hold", ErrorCode::Held, message));
             return hold.into_iter().chain(self.explain_owner(tag)).collect();
@@ -115,9 +115,12 @@ impl Machine {
     }
 
     fn explain_hold(&self, tag: &TagPath, spec: &TagSpec, actor: &str) -> Option<Explanation> {
-        let mut message: String = self.describe_hold(tag)?.into();
+        let mut message: String = self.holds.describe(tag)?.into();
         if let Some(safe) = &spec.safe
-            && self.hold_refusal(tag, safe, actor).is_none()
+            && self
+                .holds
+                .refusal(&self.context(), tag, safe, actor)
+                .is_none()
         {
             message.push_str("; only its safe value can be set");
         }

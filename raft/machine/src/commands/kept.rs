@@ -9,7 +9,7 @@ use crate::commands::CommandPhase;
 use crate::commands::lifecycle::is_set_by;
 use crate::reply::Effect;
 use crate::runs::is_program;
-use crate::{FeatureLevel, Machine, ReconcileOutcome, TagCommand};
+use crate::{FeatureLevel, Machine, TagCommand};
 use labkeeper_model::site::TagSpec;
 use labkeeper_model::{CommandState, Name, TagPath, Value};
 use std::sync::Arc;
@@ -49,8 +49,7 @@ impl Machine {
         let setpoint = self.setpoints.get(tag)?;
 
         // The safe value has replaced the setpoint, so an undo must not bring that setpoint back.
-        let drift = self.drifts.get(tag);
-        if drift.is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. })) {
+        if self.drifts.was_driven_safe(tag) {
             return spec.safe.clone();
         }
 

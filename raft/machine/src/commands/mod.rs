@@ -28,6 +28,7 @@ pub(crate) mod lifecycle;
 pub mod operate;
 mod packing;
 pub(crate) mod report;
+pub(crate) mod safe_value;
 pub(crate) mod setpoint;
 mod stored;
 mod submission;

@@ -165,7 +165,7 @@ impl Machine {
             || format!("{}: {revision} after {replaced}", request.tag),
         );
 
-        self.end_drift(&request.tag, effects);
+        self.drifts.end(&request.tag, effects);
         // The ramp belongs to the replaced setpoint. Its pause or stop must not apply to this one.
         self.operate.ramps.remove(&request.tag);
 

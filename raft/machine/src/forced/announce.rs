@@ -122,7 +122,7 @@ impl Machine {
 
         let setpoint = self.setpoints.get(tag)?;
         let safe = spec.safe_value()?;
-        let is_set_on = setpoint.value != safe && !self.was_driven_safe(tag);
+        let is_set_on = setpoint.value != safe && !self.drifts.was_driven_safe(tag);
 
         let Some(verify) = spec.verification(&Name::new(tag.tag()).ok()?, &safe) else {
             return is_set_on.then_some(PolicyFinding::SetOn);
@@ -168,12 +168,6 @@ impl Machine {
             let cause = format!("{first} {event}");
             self.raise_event(&alarm, &cause, kind.priority(), text, effects);
         }
-    }
-
-    pub(crate) fn was_driven_safe(&self, tag: &TagPath) -> bool {
-        self.drifts
-            .get(tag)
-            .is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }))
     }
 }
 

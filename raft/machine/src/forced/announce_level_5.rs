@@ -53,7 +53,7 @@ impl Machine {
         let (device, spec) = self.site.tag(tag)?;
         let setpoint = self.setpoints.get(tag)?;
         let safe = spec.safe_value()?;
-        let is_set_on = setpoint.value != safe && !self.was_driven_safe(tag);
+        let is_set_on = setpoint.value != safe && !self.drifts.was_driven_safe(tag);
 
         let Some(verify) = spec.verification(&Name::new(tag.tag()).ok()?, &safe) else {
             return Some(is_set_on);

@@ -25,7 +25,7 @@ impl Machine {
             Takeover::Reassert => false,
             Takeover::Adopt | Takeover::Hold => device.on_lease_loss == OnLeaseLoss::Safe,
         };
-        let is_known_safe = spec.is_safe(&setpoint.value) || self.was_driven_safe(tag);
+        let is_known_safe = spec.is_safe(&setpoint.value) || self.drifts.was_driven_safe(tag);
         if has_safe_policy || is_known_safe || self.is_forcing_unfinished(tag) {
             return false;
         }

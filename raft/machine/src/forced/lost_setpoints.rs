@@ -4,6 +4,7 @@
 //! position has left the setpoint, and not only a slow readback.
 
 use crate::alarms::SystemReport;
+use crate::commands::safe_value::is_safe_value;
 use crate::state::TakeoverCause;
 use crate::{FeatureLevel, HoldReason, Machine};
 use labkeeper_model::site::{OnLeaseLoss, POSITION_LAG_MAX, Priority, Takeover};
@@ -30,8 +31,7 @@ impl Machine {
         };
 
         // A reassertion that succeeds leaves no drift.
-        let is_not_reasserted =
-            spec.takeover == Takeover::Reassert && self.drifts.contains_key(tag);
+        let is_not_reasserted = spec.takeover == Takeover::Reassert && self.drifts.contains(tag);
         let has_declared_position =
             spec.position.is_some() && spec.measured_position(tag.tag()).is_some();
         let needs_user = spec.safe.is_some()
@@ -39,12 +39,9 @@ impl Machine {
             || has_declared_position
             || is_not_reasserted;
 
-        let is_held = self
-            .holds
-            .get(tag)
-            .is_some_and(|hold| hold.reason == HoldReason::Outage);
+        let is_held = self.holds.is_held_for(tag, HoldReason::Outage);
         let is_announced =
-            is_held || self.was_driven_safe(tag) || self.was_found_after_lease_loss(tag);
+            is_held || self.drifts.was_driven_safe(tag) || self.was_found_after_lease_loss(tag);
 
         if needs_user && !is_announced {
             Priority::Medium
@@ -124,7 +121,7 @@ impl Machine {
             .get(tag)
             .is_some_and(|setpoint| setpoint.state == CommandState::Verified);
 
-        is_verified && !self.is_position_lost(tag) && !self.was_driven_safe(tag)
+        is_verified && !self.is_position_lost(tag) && !self.drifts.was_driven_safe(tag)
     }
 
     /// Returns whether the tag's drift has raised `lease-loss`. That alarm's record cannot show it,
@@ -136,7 +133,7 @@ impl Machine {
         let is_safe = drift
             .outcome
             .actual()
-            .is_some_and(|actual| self.is_safe_value(tag, actual));
+            .is_some_and(|actual| is_safe_value(&self.site, tag, actual));
         if device.on_lease_loss != OnLeaseLoss::Safe || !is_safe {
             return false;
         }

@@ -17,6 +17,7 @@ mod runs;
 pub(crate) use announce::message_groups;
 pub use lost_setpoints::lost_position_cause;
 
+use crate::commands::safe_value::has_safe_setpoint;
 use crate::reply::Effect;
 use crate::runs::is_program;
 use crate::{FeatureLevel, Machine, TagCommand};
@@ -48,7 +49,7 @@ impl Machine {
     /// device, which needs no grant.
     pub(crate) fn force_for_policy(&mut self, tag: &TagPath) {
         let policy = self.site.tag(tag).map(|(_, spec)| spec.takeover);
-        if policy == Some(Takeover::Safe) && !self.drifts.contains_key(tag) {
+        if policy == Some(Takeover::Safe) && !self.drifts.contains(tag) {
             self.interrupt_work_on(tag, ErrorCode::Cancelled, &msg!(by_takeover));
         }
     }
@@ -134,25 +135,12 @@ impl Machine {
     pub(crate) fn interrupt_work_on(&mut self, tag: &TagPath, code: ErrorCode, cause: &Message) {
         // A stop takes no value from an output that has arrived.
         let loses_value =
-            self.has_safe_setpoint(tag) || self.outstanding_setpoint_command(tag).is_some();
+            has_safe_setpoint(&self.site, tag) || self.outstanding_setpoint_command(tag).is_some();
         if self.feature_level < FeatureLevel::Five || !loses_value {
             return;
         }
 
         self.abandon_restores(tag, code, cause);
         self.mark_forced_in_runs(tag);
-    }
-
-    /// Returns whether a tag has a safe value, and is not an action.
-    pub(crate) fn has_safe_setpoint(&self, tag: &TagPath) -> bool {
-        self.site
-            .tag(tag)
-            .is_some_and(|(_, spec)| spec.safe.is_some() && spec.action.is_none())
-    }
-
-    pub(crate) fn is_safe_action(&self, tag: &TagPath) -> bool {
-        self.site
-            .tag(tag)
-            .is_some_and(|(_, spec)| spec.safe_action_value().is_some())
     }
 }

@@ -12,6 +12,7 @@
 //! The program asks for its pause when it measures or records. A pause at the moment of the trip
 //! would keep it from setting the output again, and from failing into its cleanup.
 
+use crate::commands::safe_value::is_safe_value;
 use crate::outage::Work;
 use crate::reply::Effect;
 use crate::restores::RestoreRow;
@@ -57,7 +58,10 @@ impl Machine {
 
         let mut written = Vec::new();
         for row in rows {
-            written.push((row.tag.clone(), self.is_safe_value(&row.tag, &row.value)));
+            written.push((
+                row.tag.clone(),
+                is_safe_value(&self.site, &row.tag, &row.value),
+            ));
         }
         if let Some(record) = self.commands.get(&id)
             && record.accepted.is_some()
@@ -107,7 +111,7 @@ impl Machine {
     pub fn has_run_lost(&self, program: &Name, tag: &TagPath) -> bool {
         let sent = self.outages.programs.get(program);
         let is_marked = sent.is_some_and(|sent| sent.forced.contains(tag));
-        is_marked && self.is_position_lost(tag) && !self.was_driven_safe(tag)
+        is_marked && self.is_position_lost(tag) && !self.drifts.was_driven_safe(tag)
     }
 
     /// Returns whether any run has set a tag.

@@ -3,6 +3,7 @@
 
 use super::{InterlockState, SwitchOff, Verdict};
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
+use crate::commands::safe_value::is_safe_action;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{Drift, ReconcileOutcome};
 use crate::text::{self, MESSAGE_LEN_MAX, truncate};
@@ -79,13 +80,13 @@ impl Machine {
             if guarded.contains(&(interlock, tag)) {
                 let state = self.interlocks.states.get(interlock);
                 let is_first = state.is_some_and(|state| !state.forced.contains(tag));
-                let was_off = self.was_driven_safe(tag);
+                let was_off = self.drifts.was_driven_safe(tag);
 
                 self.record_safe_action(interlock, tag, effects);
                 self.record_stopped_tag(interlock, tag, effects);
                 self.record_forced_tag(interlock, tag, epoch, effects);
 
-                let has_left_setpoint = !was_off && self.was_driven_safe(tag);
+                let has_left_setpoint = !was_off && self.drifts.was_driven_safe(tag);
                 let was_on = has_left_setpoint || (is_first && report.found_on.contains(tag));
                 if was_on && self.is_silent_trip(interlock, tag) {
                     switched_off.push(tag.clone());
@@ -198,7 +199,7 @@ impl Machine {
 
     /// Audits a safe action, once for each trip.
     fn record_safe_action(&mut self, interlock: &Name, tag: &TagPath, effects: &mut Vec<Effect>) {
-        if !self.is_safe_action(tag) {
+        if !is_safe_action(&self.site, tag) {
             return;
         }
         let Some(state) = self.interlocks.states.get_mut(interlock) else {

@@ -11,6 +11,7 @@
 
 use super::Verdict;
 use super::report::is_in_segment;
+use crate::commands::safe_value::{has_safe_setpoint, is_safe_action, is_safe_value};
 use crate::reply::Effect;
 use crate::{FeatureLevel, Machine, TagCommand};
 use labkeeper_model::site::{SafeRamp, Takeover};
@@ -117,7 +118,7 @@ impl Machine {
     /// such as the `start` of a pump that it switches `off`.
     pub(super) fn actions_undone_by(&self, interlock: &Name) -> BTreeSet<TagPath> {
         let tags = self.tags_forced_by(interlock);
-        let safe_actions = tags.iter().filter(|tag| self.is_safe_action(tag));
+        let safe_actions = tags.iter().filter(|tag| is_safe_action(&self.site, tag));
         let devices: BTreeSet<&str> = safe_actions.map(TagPath::device).collect();
 
         let mut undone = BTreeSet::new();
@@ -132,7 +133,7 @@ impl Machine {
             }
 
             let is_stop = self.accept_as_stop(tag, None, "").is_some();
-            if !self.is_safe_action(tag) && !is_stop {
+            if !is_safe_action(&self.site, tag) && !is_stop {
                 undone.insert(tag.clone());
             }
         }
@@ -167,7 +168,7 @@ impl Machine {
 
     /// Ends the forcing that a new setpoint replaces.
     pub(crate) fn replace_forcing(&mut self, tag: &TagPath, value: &Value) {
-        if self.is_forcing_unfinished(tag) && !self.is_safe_value(tag, value) {
+        if self.is_forcing_unfinished(tag) && !is_safe_value(&self.site, tag, value) {
             self.interlocks.unfinished.remove(tag);
         }
     }
@@ -185,7 +186,7 @@ impl Machine {
         self.retain_forcings(|machine, interlock, tag| {
             !guarding.contains(interlock)
                 || tag.device() != action.device()
-                || !machine.is_safe_action(tag)
+                || !is_safe_action(&machine.site, tag)
         });
     }
 
@@ -240,6 +241,8 @@ impl Machine {
     }
 
     fn can_be_forced(&self, tag: &TagPath) -> bool {
-        self.has_safe_setpoint(tag) || self.is_safe_action(tag) || self.stop_action(tag).is_some()
+        has_safe_setpoint(&self.site, tag)
+            || is_safe_action(&self.site, tag)
+            || self.stop_action(tag).is_some()
     }
 }

@@ -38,7 +38,8 @@ impl Machine {
         }
 
         let held: BTreeSet<String> = self
-            .tags_held_after_outage()
+            .holds
+            .tags_held_after_outage(&self.drifts)
             .take(CAUSES_MAX)
             .map(ToString::to_string)
             .collect();

@@ -3,6 +3,7 @@
 //! committed.
 
 use super::Work;
+use crate::commands::safe_value::sets_safe_value;
 use crate::runs::running_tag;
 use crate::{CommandKind, Machine, TagCommand};
 use labkeeper_model::{CommandState, Name, TagPath, Value};
@@ -125,10 +126,7 @@ impl Machine {
 
     /// Returns whether a command is for its tag's safe value, or is a safe action.
     pub fn sets_safe_value(&self, record: &TagCommand) -> bool {
-        self.site
-            .tag(&record.tag)
-            .zip(record.accepted.as_ref())
-            .is_some_and(|((_, spec), value)| spec.is_safe(value))
+        sets_safe_value(&self.site, record)
     }
 
     fn has_comm_fault(&self, tag: &TagPath) -> bool {

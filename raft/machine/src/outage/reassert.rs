@@ -2,7 +2,7 @@
 //! write hold instead. The hold ends by itself if the device still has the setpoint.
 
 use crate::runs::is_program;
-use crate::{FeatureLevel, Hold, HoldReason, Machine, ReconcileOutcome};
+use crate::{FeatureLevel, HoldReason, Machine, ReconcileOutcome};
 use labkeeper_model::site::Takeover;
 use labkeeper_model::{CommandState, Epoch, LogIndex, Name, TagPath, Timestamp};
 use std::time::Duration;
@@ -79,13 +79,9 @@ impl Machine {
 
         // The owner asks for this hold after a long fault, or if its clock has not counted the
         // outage.
-        if self.has_reassert_limit(tag) {
-            self.holds.entry(tag.clone()).or_insert(Hold {
-                reason: HoldReason::Outage,
-                epoch,
-                since: self.time,
-                actual: None,
-            });
+        if self.has_reassert_limit(tag) && !self.holds.contains(tag) {
+            self.holds
+                .place(tag.clone(), HoldReason::Outage, epoch, self.time);
         }
 
         let is_kept = || {
@@ -96,25 +92,12 @@ impl Machine {
                 .tolerance;
             Some(spec.takeover == Takeover::Reassert && actual.within(wanted, tolerance))
         };
-        let has_outage_hold = self
-            .holds
-            .get(tag)
-            .is_some_and(|hold| hold.reason == HoldReason::Outage);
+        let has_outage_hold = self.holds.is_held_for(tag, HoldReason::Outage);
         if has_outage_hold && is_kept() == Some(true) {
             self.holds.remove(tag);
             return ReconcileOutcome::Matches;
         }
 
         outcome
-    }
-
-    /// Returns the tags that are still held after their owner has checked them.
-    pub(crate) fn tags_held_after_outage(&self) -> impl Iterator<Item = &TagPath> {
-        self.holds
-            .iter()
-            .filter(|(tag, hold)| {
-                hold.reason == HoldReason::Outage && self.drifts.contains_key(*tag)
-            })
-            .map(|(tag, _)| tag)
     }
 }

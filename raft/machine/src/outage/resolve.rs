@@ -160,9 +160,9 @@ impl Machine {
 
     /// Describes a tag's hold, unless the work needs only a value that passes it.
     fn hold_against(&self, work: &Work, tag: &TagPath, actor: &str) -> Option<Message> {
-        let description = self.describe_hold(tag)?;
+        let description = self.holds.describe(tag)?;
         match self.value_set_by(work, tag) {
-            Some(value) => self.hold_refusal(tag, value, actor),
+            Some(value) => self.holds.refusal(&self.context(), tag, value, actor),
             None => Some(description),
         }
     }

@@ -3,6 +3,7 @@
 
 use super::NodeLoads;
 use super::placement::{PlacementInput, optional_return, suitable_successor};
+use crate::commands::safe_value::is_safe_value;
 use crate::outage::Work;
 use crate::runs::is_program;
 use crate::{CommandKind, FeatureLevel, Machine, TagCommand};
@@ -270,7 +271,9 @@ impl Machine {
             Takeover::Hold if self.may_be_on(&tag) && self.hold(&tag).is_none() => {
                 Some(Disturbance::Hold(tag))
             }
-            Takeover::Reassert if self.is_setpoint_lost(&tag) && !self.was_driven_safe(&tag) => {
+            Takeover::Reassert
+                if self.is_setpoint_lost(&tag) && !self.drifts.was_driven_safe(&tag) =>
+            {
                 Some(Disturbance::Reassertion(tag))
             }
             _ => None,
@@ -283,7 +286,7 @@ impl Machine {
             return false;
         };
 
-        let is_set_safe = self.is_safe_value(tag, &setpoint.value);
+        let is_set_safe = is_safe_value(&self.site, tag, &setpoint.value);
         if is_set_safe && self.is_setpoint_lost(tag) {
             return true;
         }
@@ -292,7 +295,7 @@ impl Machine {
             setpoint.state,
             CommandState::Written | CommandState::Verified
         );
-        let is_off = self.was_driven_safe(tag) || (is_set_safe && has_arrived);
+        let is_off = self.drifts.was_driven_safe(tag) || (is_set_safe && has_arrived);
         !is_off
     }
 }

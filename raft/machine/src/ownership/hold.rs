@@ -21,19 +21,133 @@
 //! this risk does not exist.
 
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
+use crate::cluster::time_correction::TimeStep;
 use crate::commands::admission::invalid_value_error;
+use crate::ownership::drift::Drifts;
 use crate::ownership::reconcile::is_storable;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{Hold, HoldReason, Setpoint, TakeoverCause};
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::message::Wording;
-use labkeeper_model::site::{DeviceSpec, FencingLevel, TagSpec, Takeover};
+use labkeeper_model::site::{DeviceSpec, FencingLevel, SiteSpec, TagSpec, Takeover};
 use labkeeper_model::{
-    CommandState, Epoch, ErrorCode, Message, SystemAlarm, TagPath, Value, joined, msg,
+    CommandState, Epoch, ErrorCode, Message, SystemAlarm, TagPath, Timestamp, Value, joined, msg,
 };
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
+
+/// The tags that wait for an operator's confirmation.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Holds {
+    by_tag: BTreeMap<TagPath, Hold>,
+}
+
+impl Holds {
+    pub(crate) fn restore(by_tag: BTreeMap<TagPath, Hold>) -> Self {
+        Self { by_tag }
+    }
+
+    pub(crate) fn by_tag(&self) -> &BTreeMap<TagPath, Hold> {
+        &self.by_tag
+    }
+
+    pub(crate) fn get(&self, tag: &TagPath) -> Option<&Hold> {
+        self.by_tag.get(tag)
+    }
+
+    pub(crate) fn contains(&self, tag: &TagPath) -> bool {
+        self.by_tag.contains_key(tag)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_tag.is_empty()
+    }
+
+    /// Returns whether a tag is held for this reason.
+    pub(crate) fn is_held_for(&self, tag: &TagPath, reason: HoldReason) -> bool {
+        self.get(tag).is_some_and(|hold| hold.reason == reason)
+    }
+
+    fn has_restore_hold_in(&self, segment: &str) -> bool {
+        // The holds are sorted by path, so those of one segment are adjacent.
+        let prefix = format!("{segment}/");
+        self.by_tag
+            .range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded))
+            .take_while(|(tag, _)| tag.segment() == segment)
+            .any(|(_, hold)| hold.reason == HoldReason::Restored)
+    }
+
+    /// Describes since when and why a tag is held; `None` if it is not held.
+    pub(crate) fn describe(&self, tag: &TagPath) -> Option<Message> {
+        let hold = self.get(tag)?;
+        Some(msg!(
+            tag_held_because,
+            tag,
+            hold.epoch,
+            hold.reason.describe()
+        ))
+    }
+
+    /// Returns the tags that are still held after their owner has checked them.
+    pub(crate) fn tags_held_after_outage(&self, drifts: &Drifts) -> impl Iterator<Item = &TagPath> {
+        self.by_tag
+            .iter()
+            .filter(|(tag, hold)| hold.reason == HoldReason::Outage && drifts.contains(tag))
+            .map(|(tag, _)| tag)
+    }
+
+    /// Holds a tag, and replaces its earlier hold. The new hold has no reading yet.
+    pub(crate) fn place(
+        &mut self,
+        tag: TagPath,
+        reason: HoldReason,
+        epoch: Epoch,
+        since: Timestamp,
+    ) {
+        let hold = Hold {
+            reason,
+            epoch,
+            since,
+            actual: None,
+        };
+        self.by_tag.insert(tag, hold);
+    }
+
+    pub(crate) fn remove(&mut self, tag: &TagPath) -> Option<Hold> {
+        self.by_tag.remove(tag)
+    }
+
+    /// Stores the owner's reading of a tag, if the tag is held.
+    pub(super) fn store_reading(&mut self, tag: &TagPath, actual: &Value) {
+        if let Some(hold) = self.by_tag.get_mut(tag) {
+            hold.actual = Some(actual.clone());
+        }
+    }
+
+    /// Moves a hold to a tag's new path, and converts its reading.
+    pub(crate) fn carry_over(
+        &mut self,
+        tag: &TagPath,
+        to: &TagPath,
+        convert: impl Fn(&Value) -> Value,
+    ) {
+        if let Some(mut hold) = self.by_tag.remove(tag) {
+            hold.actual = hold.actual.as_ref().map(convert);
+            self.by_tag.insert(to.clone(), hold);
+        }
+    }
+
+    /// Forgets the tags that the site does not have, or that are not writable.
+    pub(crate) fn drop_unconfigured(&mut self, site: &SiteSpec) {
+        self.by_tag.retain(|tag, _| is_writable(site, tag));
+    }
+
+    pub(crate) fn correct_times(&mut self, step: TimeStep) {
+        step.adjust_dates(self.by_tag.values_mut().map(|hold| &mut hold.since));
+    }
+}
 
 impl Machine {
     /// Places the holds that a grant with this cause requires on the tags of a segment.
@@ -84,17 +198,8 @@ impl Machine {
                 .holds
                 .get(&tag)
                 .map_or(self.time, |earlier| earlier.since);
-            self.holds.insert(
-                tag.clone(),
-                Hold {
-                    reason,
-                    epoch,
-                    since,
-                    // A reading from before this takeover may be outdated. The new owner reports
-                    // its own.
-                    actual: None,
-                },
-            );
+            // A reading from before this takeover may be outdated. The new owner reports its own.
+            self.holds.place(tag.clone(), reason, epoch, since);
             effects.push(Effect::TagChanged { tag });
         }
     }
@@ -216,14 +321,7 @@ impl Machine {
             return;
         };
 
-        // The holds are sorted by path, so those of one segment are adjacent.
-        let prefix = format!("{segment}/");
-        let is_held = self
-            .holds
-            .range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded))
-            .take_while(|(tag, _)| tag.segment() == segment)
-            .any(|(_, hold)| hold.reason == HoldReason::Restored);
-
+        let is_held = self.holds.has_restore_hold_in(segment);
         let text = msg!(tags_held_after_restore, segment);
         self.set_internal_alarm(&alarm, is_held, kind.priority(), text, effects);
     }
@@ -246,7 +344,7 @@ impl Machine {
                 effects,
             );
         }
-        self.end_drift(tag, effects);
+        self.drifts.end(tag, effects);
         self.operate.ramps.remove(tag);
 
         let time = self.new_setpoint_time();
@@ -274,4 +372,9 @@ impl Machine {
 
         Some(detail)
     }
+}
+
+pub(super) fn is_writable(site: &SiteSpec, tag: &TagPath) -> bool {
+    site.tag(tag)
+        .is_some_and(|(_, spec)| spec.access.is_writable())
 }

@@ -5,18 +5,41 @@
 //! restore has ended all earlier commands. An open command under such a hold is thus a person's.
 
 use crate::access::CallerKind;
-use crate::{FeatureLevel, Machine, TagCommand};
+use crate::commands::safe_value::is_safe_value;
+use crate::context::Context;
+use crate::ownership::hold::Holds;
+use crate::{FeatureLevel, HoldReason, Machine, TagCommand};
 use labkeeper_model::{Message, TagPath, Value};
+
+impl Holds {
+    /// Describes the hold that refuses an actor's new command for a value.
+    pub(crate) fn refusal(
+        &self,
+        context: &Context,
+        tag: &TagPath,
+        value: &Value,
+        actor: &str,
+    ) -> Option<Message> {
+        let description = self.describe(tag)?;
+
+        let is_person = context.caller.kind(actor) == CallerKind::Person;
+        let passes = context.feature_level >= FeatureLevel::Five
+            && is_safe_value(&context.site, tag, value)
+            && (is_person || !self.is_held_for(tag, HoldReason::Restored));
+
+        (!passes).then_some(description)
+    }
+}
 
 impl Machine {
     /// Returns whether a command's tag has no hold, or the command passes it.
     pub fn hold_admits(&self, record: &TagCommand) -> bool {
-        !self.holds.contains_key(&record.tag) || self.is_safe_move(record)
+        !self.holds.contains(&record.tag) || self.is_safe_move(record)
     }
 
     /// Returns whether a person has an open command for this value, and it is the safe one.
     pub fn restore_hold_admits(&self, tag: &TagPath, value: &Value) -> bool {
-        self.is_safe_value(tag, value)
+        is_safe_value(&self.site, tag, value)
             && self
                 .outstanding(tag.segment())
                 .any(|record| record.tag == *tag && self.is_safe_move(record))
@@ -24,7 +47,7 @@ impl Machine {
 
     /// Returns whether a write hold keeps a tag's ramp from moving.
     pub fn is_ramp_held(&self, tag: &TagPath) -> bool {
-        if !self.holds.contains_key(tag) {
+        if !self.holds.contains(tag) {
             return false;
         }
 
@@ -37,22 +60,5 @@ impl Machine {
     /// Returns whether a command waits for no hold and no outage, because its target is safe.
     pub fn is_safe_move(&self, record: &TagCommand) -> bool {
         self.feature_level >= FeatureLevel::Five && self.sets_safe_value(record)
-    }
-
-    /// Describes the hold that refuses an actor's new command for a value.
-    pub(crate) fn hold_refusal(
-        &self,
-        tag: &TagPath,
-        value: &Value,
-        actor: &str,
-    ) -> Option<Message> {
-        let description = self.describe_hold(tag)?;
-
-        let is_person = self.caller.kind(actor) == CallerKind::Person;
-        let passes = self.feature_level >= FeatureLevel::Five
-            && self.is_safe_value(tag, value)
-            && (is_person || !self.has_restore_hold(tag));
-
-        (!passes).then_some(description)
     }
 }

@@ -29,6 +29,7 @@ mod attachment_problems;
 pub(crate) mod device_moves;
 pub(crate) mod disturbance;
 pub(crate) mod drain;
+pub(crate) mod drift;
 pub(crate) mod failover;
 mod handover_trips;
 pub(crate) mod hold;

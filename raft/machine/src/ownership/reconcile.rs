@@ -13,9 +13,8 @@
 use crate::Machine;
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::reply::{Effect, Rejection, Reply};
-use crate::state::{Drift, ReconcileOutcome};
+use crate::state::{Drift, ReconcileOutcome, Setpoints};
 use crate::text::{VALUE_LEN_MAX, value};
-use labkeeper_model::site::Takeover;
 use labkeeper_model::{CommandState, Epoch, ErrorCode, Message, NodeId, TagPath, Value, msg};
 use std::collections::BTreeMap;
 
@@ -87,12 +86,12 @@ impl Machine {
         epoch: Epoch,
         effects: &mut Vec<Effect>,
     ) {
-        if let (Some(hold), Some(actual)) = (self.holds.get_mut(&tag), outcome.actual()) {
-            hold.actual = Some(actual.clone());
+        if let Some(actual) = outcome.actual() {
+            self.holds.store_reading(&tag, actual);
         }
 
-        if self.has_drifted(&tag, &outcome) {
-            if self.keeps_safe_drift(&tag, &outcome) {
+        if has_drifted(&self.setpoints, &tag, &outcome) {
+            if self.drifts.keeps_safe_drift(&self.site, &tag, &outcome) {
                 return;
             }
             if matches!(outcome, ReconcileOutcome::DrivenSafe { .. }) {
@@ -117,48 +116,6 @@ impl Machine {
         }
 
         effects.push(Effect::TagChanged { tag });
-    }
-
-    /// Returns whether the `DrivenSafe` drift of a tag must be kept despite this outcome. An
-    /// interlock may force the safe value during a takeover, before the takeover's reconciliation
-    /// report arrives. If that report replaced the drift, the next takeover might write the earlier
-    /// setpoint.
-    fn keeps_safe_drift(&self, tag: &TagPath, outcome: &ReconcileOutcome) -> bool {
-        let has_safe_policy = self
-            .site
-            .tag(tag)
-            .is_some_and(|(_, spec)| spec.takeover == Takeover::Safe);
-
-        self.was_driven_safe(tag)
-            && !has_safe_policy
-            && !matches!(outcome, ReconcileOutcome::DrivenSafe { .. })
-    }
-
-    /// Returns whether the device differs from the setpoint after this outcome. A setpoint that is
-    /// committed but not started is still to be written, so it does not count as drift.
-    fn has_drifted(&self, tag: &TagPath, outcome: &ReconcileOutcome) -> bool {
-        let Some(setpoint) = self.setpoints.get(tag) else {
-            return false;
-        };
-        if setpoint.state == CommandState::Committed {
-            return false;
-        }
-
-        match outcome {
-            ReconcileOutcome::Matches | ReconcileOutcome::Reasserted { .. } => false,
-            ReconcileOutcome::Adopted { actual } | ReconcileOutcome::Held { actual } => {
-                *actual != setpoint.value
-            }
-            ReconcileOutcome::DrivenSafe { .. } | ReconcileOutcome::Unreadable => true,
-        }
-    }
-
-    /// Clears a tag's drift. A drift refers to the previous setpoint, so it is meaningless once
-    /// there is a new one.
-    pub(crate) fn end_drift(&mut self, tag: &TagPath, effects: &mut Vec<Effect>) {
-        if self.drifts.remove(tag).is_some() {
-            effects.push(Effect::TagChanged { tag: tag.clone() });
-        }
     }
 
     /// Writes one audit entry for all outcomes, because a segment can have thousands of tags and
@@ -201,4 +158,23 @@ impl Machine {
 /// Returns whether a reading is short enough to be stored.
 pub(crate) fn is_storable(actual: &Value) -> bool {
     !matches!(actual, Value::Text(text) if text.len() > VALUE_LEN_MAX)
+}
+
+/// Returns whether the device differs from the setpoint after this outcome. A setpoint that is
+/// committed but not started is still to be written, so it does not count as drift.
+fn has_drifted(setpoints: &Setpoints, tag: &TagPath, outcome: &ReconcileOutcome) -> bool {
+    let Some(setpoint) = setpoints.get(tag) else {
+        return false;
+    };
+    if setpoint.state == CommandState::Committed {
+        return false;
+    }
+
+    match outcome {
+        ReconcileOutcome::Matches | ReconcileOutcome::Reasserted { .. } => false,
+        ReconcileOutcome::Adopted { actual } | ReconcileOutcome::Held { actual } => {
+            *actual != setpoint.value
+        }
+        ReconcileOutcome::DrivenSafe { .. } | ReconcileOutcome::Unreadable => true,
+    }
 }

@@ -2,6 +2,7 @@
 //! rows to safe values, in their order. It skips the others, and then fails.
 
 use super::{Restore, RestoreRow, RestoreState, RowResult};
+use crate::commands::safe_value::{has_safe_setpoint, is_safe_value};
 use crate::text::MESSAGE_LEN_MAX;
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::{CommandState, ErrorCode, Message, TagPath, msg};
@@ -52,7 +53,7 @@ impl Machine {
         if !restore.is_abandoned() || self.is_safe_row(row) {
             return true;
         }
-        result.state != CommandState::Cancelled && !self.has_safe_setpoint(&row.tag)
+        result.state != CommandState::Cancelled && !has_safe_setpoint(&self.site, &row.tag)
     }
 
     /// Returns whether a row to a safe value is in progress or still to come.
@@ -72,6 +73,6 @@ impl Machine {
     }
 
     pub(super) fn is_safe_row(&self, row: &RestoreRow) -> bool {
-        self.is_safe_value(&row.tag, &row.value)
+        is_safe_value(&self.site, &row.tag, &row.value)
     }
 }

@@ -75,7 +75,8 @@ impl Machine {
 
         let checks = [
             self.admit_write((tag, spec), &row.value, actor).err(),
-            self.hold_refusal(tag, &value, actor)
+            self.holds
+                .refusal(&self.context(), tag, &value, actor)
                 .map(|message| (ErrorCode::Held, message)),
             self.control_locks
                 .check_write(&self.context(), tag, &value, actor)

@@ -386,7 +386,7 @@ impl Machine {
                 | CommandState::Dispatched
                 | CommandState::Written
                 | CommandState::Verified
-        ) && !self.was_driven_safe(tag)
+        ) && !self.drifts.was_driven_safe(tag)
             && !self.is_position_lost(tag);
         (is_in_effect && setpoint.value == value).then(|| (tag.clone(), value))
     }

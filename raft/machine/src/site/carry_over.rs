@@ -15,7 +15,7 @@ use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::interlocks::{InterlockState, Verdict};
 use crate::reply::Effect;
 use crate::restores::{Restore, RestoreState};
-use crate::{CommandKind, FeatureLevel, Machine, ReconcileOutcome, TagCommand, text};
+use crate::{CommandKind, FeatureLevel, Machine, TagCommand, text};
 use labkeeper_model::site::{SiteSpec, TagSpec};
 use labkeeper_model::{CommandId, CommandState, ErrorCode, Message, TagPath, Value, msg};
 use std::collections::BTreeSet;
@@ -67,7 +67,10 @@ impl Machine {
                     tag: edit.path.clone(),
                 });
             }
-            self.carry_hold_and_drift(tag, edit);
+            let convert = |actual: &Value| edit.reading(actual);
+            self.holds.carry_over(tag, &edit.path, convert);
+            // The drift keeps `reassert` from switching on an output that a trip has made safe.
+            self.drifts.carry_over(tag, &edit.path, convert);
             self.operate.ramps.remove(tag);
             self.operate.selections.remove(tag);
         }
@@ -173,25 +176,6 @@ impl Machine {
             setpoint.state = CommandState::Cancelled;
         }
         self.setpoints.insert(edit.path.clone(), stored);
-    }
-
-    fn carry_hold_and_drift(&mut self, tag: &TagPath, edit: &TagEdit<'_>) {
-        if let Some(mut hold) = self.holds.remove(tag) {
-            hold.actual = hold.actual.map(|actual| edit.reading(&actual));
-            self.holds.insert(edit.path.clone(), hold);
-        }
-
-        // The drift keeps `reassert` from switching on an output that a trip has made safe.
-        if let Some(mut drift) = self.drifts.remove(tag) {
-            match &mut drift.outcome {
-                ReconcileOutcome::Adopted { actual }
-                | ReconcileOutcome::Reasserted { actual }
-                | ReconcileOutcome::DrivenSafe { actual }
-                | ReconcileOutcome::Held { actual } => *actual = edit.reading(actual),
-                ReconcileOutcome::Matches | ReconcileOutcome::Unreadable => {}
-            }
-            self.drifts.insert(edit.path.clone(), drift);
-        }
     }
 
     /// Writes one entry for all tags, because a renamed segment can have thousands.

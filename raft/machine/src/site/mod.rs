@@ -204,13 +204,9 @@ impl Machine {
     /// Deletes the records about tags, devices and segments that the configuration does not have.
     fn drop_unconfigured_records(&mut self) {
         let site = Arc::clone(&self.site);
-        let is_writable = |tag: &TagPath| {
-            site.tag(tag)
-                .is_some_and(|(_, spec)| spec.access.is_writable())
-        };
 
-        self.holds.retain(|tag, _| is_writable(tag));
-        self.drifts.retain(|tag, _| is_writable(tag));
+        self.holds.drop_unconfigured(&site);
+        self.drifts.drop_unconfigured(&site);
         self.operate.drop_unconfigured(&site);
         self.runs
             .retain(|device, _| crate::runs::is_program(&site, device));

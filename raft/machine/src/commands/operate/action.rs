@@ -9,6 +9,7 @@
 //! `report` applies the owner's reports on an action. The owner ensures that an action is sent at
 //! most once: it reports that it is about to send it, and waits until that report is committed.
 
+use crate::commands::safe_value::is_safe_action;
 use crate::commands::setpoint::is_same_value;
 use crate::commands::submission::{
     CommandRefusal, Submission, check_deadline, check_id, check_text_lengths, configured_tag,
@@ -149,7 +150,7 @@ impl Machine {
             }
             // A selection covers only the value. The safe value bypasses interlocks and control
             // locks, and arguments must not do that.
-            if spec.select.is_some() || spec.safe.is_some() || self.is_safe_action(tag) {
+            if spec.select.is_some() || spec.safe.is_some() || is_safe_action(&self.site, tag) {
                 return Err(rejected(
                     ErrorCode::BadRequest,
                     msg!(no_named_arguments_with_select, tag),

@@ -109,7 +109,7 @@ impl Machine {
             };
             self.replace_forcing(&tag, &setpoint.value);
             self.setpoints.insert(tag.clone(), Arc::new(setpoint));
-            self.end_drift(&tag, effects);
+            self.drifts.end(&tag, effects);
             self.operate.ramps.remove(&tag);
             effects.push(Effect::TagChanged { tag });
         }

@@ -121,7 +121,7 @@ impl Machine {
         let is_ramp_stopped = self
             .ramp(tag)
             .is_some_and(|ramp| ramp.state == RampState::Stopped);
-        if !has_evidence || self.drifts.contains_key(tag) || is_ramp_stopped {
+        if !has_evidence || self.drifts.contains(tag) || is_ramp_stopped {
             self.withdraw_setpoint(tag, effects);
         }
 

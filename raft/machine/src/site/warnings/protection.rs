@@ -78,7 +78,7 @@ impl Review<'_> {
     }
 
     fn warn_of_released_holds(&self, warnings: &mut Warnings) {
-        for tag in self.machine.holds.keys() {
+        for tag in self.machine.holds.by_tag().keys() {
             if !self.stays_writable(tag) {
                 warnings.about_tag(
                     tag,
@@ -90,7 +90,7 @@ impl Review<'_> {
     }
 
     fn warn_of_rewired_tags(&self, warnings: &mut Warnings) {
-        let mut protected: BTreeSet<&TagPath> = self.machine.holds.keys().collect();
+        let mut protected: BTreeSet<&TagPath> = self.machine.holds.by_tag().keys().collect();
         for (_, interlock) in self.machine.interlocks() {
             if interlock.state.latched {
                 protected.extend(&interlock.spec.tags);
