@@ -251,7 +251,7 @@ impl StateChecker<'_> {
             format!("interlock {unconfigured:?}")
         });
 
-        let removed = machine.first_removed_forcing();
+        let removed = machine.interlocks.first_removed_forcing(&machine.context());
         self.check(removed.is_none(), Invariant::RecordsConfigured, || {
             format!("unfinished forcing of {removed:?}")
         });

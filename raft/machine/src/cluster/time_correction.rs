@@ -18,7 +18,6 @@
 use crate::alarms::Alarms;
 use crate::audit::AuditEvent;
 use crate::commands::{CommandPhase, CommandTable};
-use crate::interlocks::Verdict;
 use crate::ownership::OwnerExit;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
@@ -371,17 +370,7 @@ impl Machine {
                 .map(|loss| &mut loss.at),
         );
 
-        for state in self.interlocks.states.values_mut() {
-            if matches!(state.verdict, Some(Verdict::Pending { .. })) {
-                step.adjust_timer(&mut state.since);
-            } else {
-                step.adjust_date(&mut state.since);
-            }
-            if let Some(defeat) = &mut state.defeat {
-                step.adjust_date(&mut defeat.since);
-                step.adjust_timer(&mut defeat.until);
-            }
-        }
+        self.interlocks.correct_times(step);
 
         for failure in &mut self.operate.unseen {
             step.adjust_timer(&mut failure.due);

@@ -59,7 +59,8 @@ impl Machine {
     ) -> Result<(), AdmissionError> {
         self.control_locks
             .check_write(&self.context(), tag, accepted, actor)?;
-        self.check_interlocks(tag, accepted)
+        self.interlocks
+            .check_write(&self.context(), &self.ownerships, tag, accepted)
     }
 }
 

@@ -198,7 +198,7 @@ impl Machine {
                 return Explanation::refuses(
                     "interlock",
                     ErrorCode::InterlockTripped,
-                    self.describe_blocked(name, tag, &view),
+                    view.describe_blocked(&self.site, name, tag),
                 );
             }
 

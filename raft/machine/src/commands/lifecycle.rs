@@ -175,7 +175,7 @@ impl Machine {
         // A ramp that has started may have taken a step.
         let unsent = (may_undo && self.ramp_of(&record).is_none()).then(|| Arc::clone(&record));
 
-        self.replace_forcing_if_sent(&record);
+        self.interlocks.replace_forcing_if_sent(&self.site, &record);
         self.commands.insert(record, phase);
         self.sync_ramp_with_command(id);
         effects.push(Effect::CommandChanged { id: *id });

@@ -32,6 +32,7 @@ mod view;
 
 pub use view::{InterlockStatus, InterlockView};
 
+use crate::cluster::time_correction::TimeStep;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::{Machine, RequestOrigin};
 use labkeeper_model::site::SiteSpec;
@@ -168,6 +169,20 @@ impl Interlocks {
         self.states
             .keys()
             .find(|name| !site.interlocks.contains_key(*name))
+    }
+
+    pub(crate) fn correct_times(&mut self, step: TimeStep) {
+        for state in self.states.values_mut() {
+            if matches!(state.verdict, Some(Verdict::Pending { .. })) {
+                step.adjust_timer(&mut state.since);
+            } else {
+                step.adjust_date(&mut state.since);
+            }
+            if let Some(defeat) = &mut state.defeat {
+                step.adjust_date(&mut defeat.since);
+                step.adjust_timer(&mut defeat.until);
+            }
+        }
     }
 }
 

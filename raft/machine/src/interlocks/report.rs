@@ -2,14 +2,18 @@
 //! change.
 
 use super::{InterlockState, SwitchOff, Verdict};
-use crate::audit::{AuditEvent, SYSTEM_ACTOR};
+use crate::audit::{AuditEvent, AuditLog, SYSTEM_ACTOR};
 use crate::commands::safe_value::is_safe_action;
+use crate::context::Context;
+use crate::interlocks::Interlocks;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{Drift, ReconcileOutcome};
 use crate::text::{self, MESSAGE_LEN_MAX, truncate};
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::{InterlockSpec, InterlockStage, SiteSpec};
-use labkeeper_model::{AlarmId, CommandState, Epoch, ErrorCode, Name, NodeId, TagPath, msg};
+use labkeeper_model::{
+    AlarmId, CommandState, Epoch, ErrorCode, Message, Name, NodeId, TagPath, msg,
+};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -31,12 +35,146 @@ impl InterlockReport {
     }
 }
 
+/// What follows from a verdict that has changed an interlock's record.
+struct VerdictChange {
+    may_start_forcing: bool,
+    /// `None` if the change needs no audit entry.
+    audit_detail: Option<Message>,
+}
+
 /// Returns whether the owner of this segment evaluates an interlock. All tags of an interlock are
 /// in one segment.
 pub(super) fn is_in_segment(spec: &InterlockSpec, segment: &str) -> bool {
     spec.tags
         .first()
         .is_some_and(|tag| tag.segment() == segment)
+}
+
+impl Interlocks {
+    /// Stores an owner's verdict. Returns `None` if it only repeats the stored one.
+    fn store_verdict(
+        &mut self,
+        context: &Context,
+        interlock: &Name,
+        spec: &InterlockSpec,
+        epoch: Epoch,
+        verdict: Verdict,
+    ) -> Option<VerdictChange> {
+        let verdict = match verdict {
+            Verdict::Healthy => Verdict::Healthy,
+            Verdict::Pending { reason } => Verdict::Pending {
+                reason: truncate(reason, MESSAGE_LEN_MAX),
+            },
+            Verdict::Tripped { reason } => Verdict::Tripped {
+                reason: truncate(reason, MESSAGE_LEN_MAX),
+            },
+        };
+
+        let previous = self.states.get(interlock).cloned().unwrap_or_default();
+        let has_changed = !is_same_kind(previous.verdict.as_ref(), &verdict);
+        if previous.epoch == epoch && !has_changed {
+            return None;
+        }
+
+        // An edit may have added tags to an interlock that stays tripped or latched.
+        let follows_edit = previous.epoch == Epoch(0);
+        let has_tripped = has_changed && matches!(verdict, Verdict::Tripped { .. });
+        let mut state = InterlockState { epoch, ..previous };
+        if has_changed {
+            state.delay_used = state
+                .delay_used_at(spec.delay, context.time)
+                .min(spec.delay);
+            state.since = context.time;
+        }
+
+        let detail = match &verdict {
+            Verdict::Tripped { reason } => {
+                // A safe value of the previous trip may have arrived after that trip had ended.
+                if has_changed && context.feature_level >= FeatureLevel::Four {
+                    state.forced.clear();
+                }
+                latch(&mut state, spec.stage, reason);
+                msg!(interlock_tripped, reason)
+            }
+            Verdict::Pending { reason } => msg!(interlock_delay_started, reason),
+            Verdict::Healthy => {
+                state.forced.clear();
+                if state.latched {
+                    msg!(interlock_latched)
+                } else {
+                    msg!(interlock_healthy)
+                }
+            }
+        };
+
+        // The very first verdict is not audited if it is healthy.
+        let needs_audit = has_changed && (state.verdict.is_some() || verdict != Verdict::Healthy);
+        state.verdict = Some(verdict);
+        self.states.insert(interlock.clone(), state);
+
+        Some(VerdictChange {
+            may_start_forcing: has_tripped || follows_edit,
+            audit_detail: needs_audit.then_some(detail),
+        })
+    }
+
+    /// Records that an interlock has forced a tag. Returns whether that is new since its trip.
+    fn mark_forced(&mut self, interlock: &Name, tag: &TagPath) -> bool {
+        let state = self.states.get_mut(interlock);
+        state.is_some_and(|state| state.forced.insert(tag.clone()))
+    }
+
+    /// Audits a safe action, once for each trip.
+    fn record_safe_action(
+        &mut self,
+        context: &Context,
+        interlock: &Name,
+        tag: &TagPath,
+        audit: &mut AuditLog,
+        effects: &mut Vec<Effect>,
+    ) {
+        if !is_safe_action(&context.site, tag) {
+            return;
+        }
+        if !self.mark_forced(interlock, tag) {
+            return;
+        }
+
+        audit.write(
+            context,
+            AuditEvent {
+                actor: SYSTEM_ACTOR,
+                action: "interlock",
+                target: tag.as_str(),
+                detail: msg!(safe_action_sent, interlock),
+                reason: "",
+            },
+        );
+        effects.push(Effect::InterlockChanged {
+            interlock: interlock.clone(),
+        });
+    }
+
+    /// Updates one record for a new configuration. Returns whether it has changed.
+    fn apply_config(&mut self, interlock: &Name, previous: &SiteSpec, site: &SiteSpec) -> bool {
+        let Some(state) = self.states.get_mut(interlock) else {
+            return false;
+        };
+
+        match site.interlocks.get(interlock) {
+            Some(spec) if Some(spec) == previous.interlocks.get(interlock) => return false,
+            Some(spec) => {
+                state.epoch = Epoch(0);
+                state.forced.clear();
+                if spec.stage != InterlockStage::Protect {
+                    state.latched = false;
+                    state.latch_cause = String::new();
+                }
+            }
+            None => drop(self.states.remove(interlock)),
+        }
+        true
+    }
 }
 
 impl Machine {
@@ -82,7 +220,13 @@ impl Machine {
                 let is_first = state.is_some_and(|state| !state.forced.contains(tag));
                 let was_off = self.drifts.was_driven_safe(tag);
 
-                self.record_safe_action(interlock, tag, effects);
+                self.interlocks.record_safe_action(
+                    &self.context(),
+                    interlock,
+                    tag,
+                    &mut self.audit,
+                    effects,
+                );
                 self.record_stopped_tag(interlock, tag, effects);
                 self.record_forced_tag(interlock, tag, epoch, effects);
 
@@ -109,7 +253,7 @@ impl Machine {
 
         for tag in &report.finished {
             if tag.segment() == segment {
-                self.finish_forcing(tag, effects);
+                self.interlocks.finish_forcing(tag, effects);
             } else {
                 refused = refused.saturating_add(1);
             }
@@ -126,65 +270,18 @@ impl Machine {
         verdict: Verdict,
         effects: &mut Vec<Effect>,
     ) {
-        let verdict = match verdict {
-            Verdict::Healthy => Verdict::Healthy,
-            Verdict::Pending { reason } => Verdict::Pending {
-                reason: truncate(reason, MESSAGE_LEN_MAX),
-            },
-            Verdict::Tripped { reason } => Verdict::Tripped {
-                reason: truncate(reason, MESSAGE_LEN_MAX),
-            },
-        };
-
-        let previous = self
+        let context = self.context();
+        let Some(change) = self
             .interlocks
-            .states
-            .get(interlock)
-            .cloned()
-            .unwrap_or_default();
-        let has_changed = !is_same_kind(previous.verdict.as_ref(), &verdict);
-        if previous.epoch == epoch && !has_changed {
+            .store_verdict(&context, interlock, spec, epoch, verdict)
+        else {
             return;
-        }
-
-        // An edit may have added tags to an interlock that stays tripped or latched.
-        let follows_edit = previous.epoch == Epoch(0);
-        let has_tripped = has_changed && matches!(verdict, Verdict::Tripped { .. });
-        let mut state = InterlockState { epoch, ..previous };
-        if has_changed {
-            state.delay_used = state.delay_used_at(spec.delay, self.time).min(spec.delay);
-            state.since = self.time;
-        }
-
-        let detail = match &verdict {
-            Verdict::Tripped { reason } => {
-                // A safe value of the previous trip may have arrived after that trip had ended.
-                if has_changed && self.feature_level() >= FeatureLevel::Four {
-                    state.forced.clear();
-                }
-                latch(&mut state, spec.stage, reason);
-                msg!(interlock_tripped, reason)
-            }
-            Verdict::Pending { reason } => msg!(interlock_delay_started, reason),
-            Verdict::Healthy => {
-                state.forced.clear();
-                if state.latched {
-                    msg!(interlock_latched)
-                } else {
-                    msg!(interlock_healthy)
-                }
-            }
         };
 
-        // The very first verdict is not audited if it is healthy.
-        let needs_audit = has_changed && (state.verdict.is_some() || verdict != Verdict::Healthy);
-        state.verdict = Some(verdict);
-        self.interlocks.states.insert(interlock.clone(), state);
-
-        if has_tripped || follows_edit {
+        if change.may_start_forcing {
             self.start_forcing(interlock);
         }
-        if needs_audit {
+        if let Some(detail) = change.audit_detail {
             self.write_audit(AuditEvent {
                 actor: SYSTEM_ACTOR,
                 action: "interlock",
@@ -195,30 +292,6 @@ impl Machine {
         }
 
         self.interlock_changed(interlock, effects);
-    }
-
-    /// Audits a safe action, once for each trip.
-    fn record_safe_action(&mut self, interlock: &Name, tag: &TagPath, effects: &mut Vec<Effect>) {
-        if !is_safe_action(&self.site, tag) {
-            return;
-        }
-        let Some(state) = self.interlocks.states.get_mut(interlock) else {
-            return;
-        };
-        if !state.forced.insert(tag.clone()) {
-            return;
-        }
-
-        self.write_audit(AuditEvent {
-            actor: SYSTEM_ACTOR,
-            action: "interlock",
-            target: tag.as_str(),
-            detail: msg!(safe_action_sent, interlock),
-            reason: "",
-        });
-        effects.push(Effect::InterlockChanged {
-            interlock: interlock.clone(),
-        });
     }
 
     /// Records that an interlock has run a tag's stop action, and cancels the move. A move to the
@@ -244,10 +317,7 @@ impl Machine {
         if has_safe {
             return;
         }
-        let Some(state) = self.interlocks.states.get_mut(interlock) else {
-            return;
-        };
-        if !state.forced.insert(tag.clone()) {
+        if !self.interlocks.mark_forced(interlock, tag) {
             return;
         }
 
@@ -282,10 +352,7 @@ impl Machine {
         };
         self.keep_safe_value(tag, &safe);
 
-        let Some(state) = self.interlocks.states.get_mut(interlock) else {
-            return;
-        };
-        if !state.forced.insert(tag.clone()) {
+        if !self.interlocks.mark_forced(interlock, tag) {
             return;
         }
 
@@ -453,26 +520,12 @@ impl Machine {
         self.drop_removed_forcings(effects);
 
         for interlock in self.interlocks.states.keys().cloned().collect::<Vec<_>>() {
-            let spec = self.site.interlocks.get(&interlock);
-            let before = previous.interlocks.get(&interlock);
-            let Some(state) = self.interlocks.states.get_mut(&interlock) else {
-                continue;
-            };
-
-            match spec {
-                Some(spec) if Some(spec) == before => continue,
-                Some(spec) => {
-                    state.epoch = Epoch(0);
-                    state.forced.clear();
-                    if spec.stage != InterlockStage::Protect {
-                        state.latched = false;
-                        state.latch_cause = String::new();
-                    }
-                }
-                None => drop(self.interlocks.states.remove(&interlock)),
+            if self
+                .interlocks
+                .apply_config(&interlock, previous, &self.site)
+            {
+                self.interlock_changed(&interlock, effects);
             }
-
-            self.interlock_changed(&interlock, effects);
         }
     }
 }

@@ -11,12 +11,107 @@
 
 use super::Verdict;
 use super::report::is_in_segment;
+use crate::commands::operate::stop_action;
 use crate::commands::safe_value::{has_safe_setpoint, is_safe_action, is_safe_value};
+use crate::context::Context;
+use crate::interlocks::Interlocks;
 use crate::reply::Effect;
 use crate::{FeatureLevel, Machine, TagCommand};
-use labkeeper_model::site::{SafeRamp, Takeover};
+use labkeeper_model::site::{SafeRamp, SiteSpec, Takeover};
 use labkeeper_model::{CommandState, ErrorCode, Name, TagPath, Value, msg};
 use std::collections::BTreeSet;
+
+impl Interlocks {
+    /// Returns whether an interlock has begun to force a tag, and no owner has finished that.
+    pub(crate) fn is_forcing_unfinished(&self, tag: &TagPath) -> bool {
+        self.unfinished.contains_key(tag)
+    }
+
+    fn add_unfinished(&mut self, context: &Context, interlock: &Name, tag: &TagPath) {
+        if can_be_forced(context, tag) {
+            let forcing = self.unfinished.entry(tag.clone()).or_default();
+            forcing.insert(interlock.clone());
+        }
+    }
+
+    /// Applies an owner's report that a tag is safe.
+    pub(super) fn finish_forcing(&mut self, tag: &TagPath, effects: &mut Vec<Effect>) {
+        for interlock in self.unfinished.remove(tag).unwrap_or_default() {
+            effects.push(Effect::InterlockChanged { interlock });
+        }
+    }
+
+    /// Ends a forcing when a newer command reaches the device. After a command that fails before
+    /// that, the output would otherwise stay half way, at a value that nobody has chosen.
+    pub(crate) fn replace_forcing_if_sent(&mut self, site: &SiteSpec, record: &TagCommand) {
+        use CommandState::{Dispatched, Verified, Written};
+
+        if matches!(record.state(), Dispatched | Written | Verified)
+            && let Some(value) = &record.accepted
+        {
+            self.replace_forcing(site, &record.tag, value);
+        }
+    }
+
+    /// Ends the forcing that a new setpoint replaces.
+    pub(crate) fn replace_forcing(&mut self, site: &SiteSpec, tag: &TagPath, value: &Value) {
+        if self.is_forcing_unfinished(tag) && !is_safe_value(site, tag, value) {
+            self.unfinished.remove(tag);
+        }
+    }
+
+    /// Withdraws the unsent safe actions that would undo a new action.
+    pub(crate) fn replace_safe_actions(&mut self, site: &SiteSpec, action: &TagPath) {
+        if self.unfinished.is_empty() {
+            return;
+        }
+
+        let guards_action = |interlock: &Name| {
+            let spec = site.interlocks.get(interlock);
+            spec.is_some_and(|spec| spec.tags.contains(action))
+        };
+        self.retain_forcings(|_, interlock, tag| {
+            !guards_action(interlock)
+                || tag.device() != action.device()
+                || !is_safe_action(site, tag)
+        });
+    }
+
+    /// Returns a tag whose unfinished forcing should have been dropped.
+    pub(crate) fn first_removed_forcing(&self, context: &Context) -> Option<&TagPath> {
+        for (tag, forcing) in &self.unfinished {
+            if forcing.is_empty()
+                || forcing
+                    .iter()
+                    .any(|name| !self.may_force(context, name, tag))
+            {
+                return Some(tag);
+            }
+        }
+        None
+    }
+
+    fn retain_forcings(&mut self, keep: impl Fn(&Self, &Name, &TagPath) -> bool) {
+        let mut unfinished = std::mem::take(&mut self.unfinished);
+        unfinished.retain(|tag, forcing| {
+            forcing.retain(|interlock| keep(self, interlock, tag));
+            !forcing.is_empty()
+        });
+        self.unfinished = unfinished;
+    }
+
+    fn may_force(&self, context: &Context, interlock: &Name, tag: &TagPath) -> bool {
+        let Some(spec) = context.site.interlocks.get(interlock) else {
+            return false;
+        };
+        let state = self.states.get(interlock);
+
+        spec.stage.forces_safe()
+            && state.is_none_or(|state| state.defeat.is_none())
+            && spec.tags.contains(tag)
+            && can_be_forced(context, tag)
+    }
+}
 
 impl Machine {
     /// Returns the interlocks and tags of a segment's unfinished forcings, in the configured order.
@@ -46,7 +141,7 @@ impl Machine {
 
     /// Returns whether an interlock has begun to force a tag, and no owner has finished that.
     pub fn is_forcing_unfinished(&self, tag: &TagPath) -> bool {
-        self.interlocks.unfinished.contains_key(tag)
+        self.interlocks.is_forcing_unfinished(tag)
     }
 
     /// Returns an interlock that forces a tag now, or whose forcing has outlasted its trip.
@@ -67,7 +162,8 @@ impl Machine {
         let cause = msg!(by_interlock, interlock);
 
         for tag in self.tags_forced_by(interlock) {
-            self.add_unfinished(interlock, &tag);
+            self.interlocks
+                .add_unfinished(&self.context(), interlock, &tag);
             self.interrupt_work_on(&tag, ErrorCode::InterlockTripped, &cause);
         }
         for action in self.actions_undone_by(interlock) {
@@ -84,15 +180,9 @@ impl Machine {
 
         for interlock in guarding {
             if self.tags_forced_by(&interlock).contains(tag) {
-                self.add_unfinished(&interlock, tag);
+                self.interlocks
+                    .add_unfinished(&self.context(), &interlock, tag);
             }
-        }
-    }
-
-    fn add_unfinished(&mut self, interlock: &Name, tag: &TagPath) {
-        if self.can_be_forced(tag) {
-            let forcing = self.interlocks.unfinished.entry(tag.clone()).or_default();
-            forcing.insert(interlock.clone());
         }
     }
 
@@ -141,59 +231,18 @@ impl Machine {
         undone
     }
 
-    /// Applies an owner's report that a tag is safe.
-    pub(super) fn finish_forcing(&mut self, tag: &TagPath, effects: &mut Vec<Effect>) {
-        for interlock in self.interlocks.unfinished.remove(tag).unwrap_or_default() {
-            effects.push(Effect::InterlockChanged { interlock });
-        }
-    }
-
     fn has_replacing_command(&self, tag: &TagPath) -> bool {
         let open = self.outstanding_setpoint_command(tag);
         open.and_then(|id| self.commands.get(&id))
             .is_some_and(|record| !self.sets_safe_value(record))
     }
 
-    /// Ends a forcing when a newer command reaches the device. After a command that fails before
-    /// that, the output would otherwise stay half way, at a value that nobody has chosen.
-    pub(crate) fn replace_forcing_if_sent(&mut self, record: &TagCommand) {
-        use CommandState::{Dispatched, Verified, Written};
-
-        if matches!(record.state(), Dispatched | Written | Verified)
-            && let Some(value) = &record.accepted
-        {
-            self.replace_forcing(&record.tag, value);
-        }
-    }
-
-    /// Ends the forcing that a new setpoint replaces.
-    pub(crate) fn replace_forcing(&mut self, tag: &TagPath, value: &Value) {
-        if self.is_forcing_unfinished(tag) && !is_safe_value(&self.site, tag, value) {
-            self.interlocks.unfinished.remove(tag);
-        }
-    }
-
-    /// Withdraws the unsent safe actions that would undo a new action.
-    pub(crate) fn replace_safe_actions(&mut self, action: &TagPath) {
-        if self.interlocks.unfinished.is_empty() {
-            return;
-        }
-
-        let guarding: BTreeSet<Name> = self
-            .interlocks_of(action)
-            .map(|(name, _)| name.clone())
-            .collect();
-        self.retain_forcings(|machine, interlock, tag| {
-            !guarding.contains(interlock)
-                || tag.device() != action.device()
-                || !is_safe_action(&machine.site, tag)
-        });
-    }
-
     /// Ends the forcings that a defeat or an edit has removed.
     pub(super) fn drop_removed_forcings(&mut self, effects: &mut Vec<Effect>) {
         let forced: Vec<TagPath> = self.interlocks.unfinished.keys().cloned().collect();
-        self.retain_forcings(Self::may_force);
+        let context = self.context();
+        self.interlocks
+            .retain_forcings(|interlocks, name, tag| interlocks.may_force(&context, name, tag));
 
         // A ramp ends somewhere on its way, and `takeover = "reassert"` must not undo it. A new
         // revision would also end the ramp of `takeover = "safe"`, which must go on.
@@ -210,39 +259,10 @@ impl Machine {
             }
         }
     }
+}
 
-    /// Returns a tag whose unfinished forcing should have been dropped.
-    pub(crate) fn first_removed_forcing(&self) -> Option<&TagPath> {
-        for (tag, forcing) in &self.interlocks.unfinished {
-            if forcing.is_empty() || forcing.iter().any(|name| !self.may_force(name, tag)) {
-                return Some(tag);
-            }
-        }
-        None
-    }
-
-    fn retain_forcings(&mut self, keep: impl Fn(&Self, &Name, &TagPath) -> bool) {
-        let mut unfinished = std::mem::take(&mut self.interlocks.unfinished);
-        unfinished.retain(|tag, forcing| {
-            forcing.retain(|interlock| keep(self, interlock, tag));
-            !forcing.is_empty()
-        });
-        self.interlocks.unfinished = unfinished;
-    }
-
-    fn may_force(&self, interlock: &Name, tag: &TagPath) -> bool {
-        let Some(view) = self.interlock(interlock.as_str()) else {
-            return false;
-        };
-        view.spec.stage.forces_safe()
-            && view.defeat().is_none()
-            && view.spec.tags.contains(tag)
-            && self.can_be_forced(tag)
-    }
-
-    fn can_be_forced(&self, tag: &TagPath) -> bool {
-        has_safe_setpoint(&self.site, tag)
-            || is_safe_action(&self.site, tag)
-            || self.stop_action(tag).is_some()
-    }
+fn can_be_forced(context: &Context, tag: &TagPath) -> bool {
+    has_safe_setpoint(&context.site, tag)
+        || is_safe_action(&context.site, tag)
+        || stop_action(&context.site, context.feature_level, tag).is_some()
 }

@@ -1,8 +1,11 @@
 //! Read-only accessors for interlocks, and the check whether they allow a write to a tag.
 
 use super::{Defeat, InterlockState, Verdict};
+use crate::context::Context;
+use crate::interlocks::Interlocks;
+use crate::ownership::table::Ownerships;
 use crate::{FeatureLevel, Machine, text};
-use labkeeper_model::site::InterlockSpec;
+use labkeeper_model::site::{InterlockSpec, SiteSpec};
 use labkeeper_model::{Epoch, ErrorCode, Message, Name, TagPath, Timestamp, Value, msg};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -103,17 +106,38 @@ impl InterlockView<'_> {
             _ => msg!(interlock_not_evaluated),
         }
     }
+
+    /// Describes which interlock blocks a tag, why, and which value may still be set.
+    pub(crate) fn describe_blocked(&self, site: &SiteSpec, name: &Name, tag: &TagPath) -> Message {
+        let spec = site.tag(tag).map(|(_, spec)| spec);
+        let safe = spec.and_then(|spec| {
+            Some(text::with_unit(
+                &text::tag_value(Some(spec), spec.safe.as_ref()?),
+                &spec.unit,
+            ))
+        });
+        let exception = safe.map_or_else(Message::default, |safe| msg!(except_to, safe));
+
+        let stage = self.spec.stage.as_str();
+        let reason = self.describe_requirement();
+        msg!(interlock_blocks, stage, name, tag, exception, reason)
+    }
 }
 
-impl Machine {
+impl Interlocks {
     /// Returns an interlock; `None` if it is not configured.
-    pub fn interlock(&self, name: &str) -> Option<InterlockView<'_>> {
-        let spec = self.site.interlocks.get(name)?;
-        let state = self.interlocks.states.get(name).unwrap_or(&NEVER_REPORTED);
+    pub(crate) fn view<'a>(
+        &'a self,
+        site: &'a SiteSpec,
+        ownerships: &Ownerships,
+        name: &str,
+    ) -> Option<InterlockView<'a>> {
+        let spec = site.interlocks.get(name)?;
+        let state = self.states.get(name).unwrap_or(&NEVER_REPORTED);
         let epoch = spec
             .tags
             .first()
-            .map_or(Epoch(0), |tag| self.ownership(tag.segment()).epoch);
+            .map_or(Epoch(0), |tag| ownerships.effective(tag.segment()).epoch);
         let is_current = state.epoch == epoch && epoch != Epoch(0);
 
         Some(InterlockView {
@@ -123,36 +147,29 @@ impl Machine {
         })
     }
 
-    /// Returns every interlock, ordered by name.
-    pub fn interlocks(&self) -> impl Iterator<Item = (&Name, InterlockView<'_>)> {
-        self.site
-            .interlocks
-            .keys()
-            .filter_map(|name| Some((name, self.interlock(name.as_str())?)))
-    }
-
     /// Returns the interlocks that guard a tag.
-    pub fn interlocks_of<'a>(
+    pub(crate) fn guarding<'a>(
         &'a self,
+        site: &'a SiteSpec,
+        ownerships: &'a Ownerships,
         tag: &'a TagPath,
     ) -> impl Iterator<Item = (&'a Name, InterlockView<'a>)> {
-        let guarding = self
-            .site
+        let guarding = site
             .interlocks
             .iter()
             .filter(move |(_, spec)| spec.tags.contains(tag));
-        guarding.filter_map(|(name, _)| Some((name, self.interlock(name.as_str())?)))
+        guarding.filter_map(|(name, _)| Some((name, self.view(site, ownerships, name.as_str())?)))
     }
 
     /// Returns whether commands are accepted although the interlock is unknown or pending. They
     /// wait at the owner until their deadlines.
-    pub fn awaits_verdict(&self, view: &InterlockView<'_>) -> bool {
+    fn awaits_verdict(&self, level: FeatureLevel, view: &InterlockView<'_>) -> bool {
         let is_undecided = view.blocks()
             && matches!(
                 view.status(),
                 InterlockStatus::Unknown | InterlockStatus::Pending
             );
-        if self.feature_level() < FeatureLevel::Five || !is_undecided || view.state.latched {
+        if level < FeatureLevel::Five || !is_undecided || view.state.latched {
             return false;
         }
 
@@ -172,47 +189,57 @@ impl Machine {
     ///
     /// # Errors
     /// Returns the code and a message that names the interlock.
-    pub(crate) fn check_interlocks(
+    pub(crate) fn check_write(
         &self,
+        context: &Context,
+        ownerships: &Ownerships,
         tag: &TagPath,
         value: &Value,
     ) -> Result<(), (ErrorCode, Message)> {
-        if let Some((_, spec)) = self.site.tag(tag)
+        if let Some((_, spec)) = context.site.tag(tag)
             && spec.is_safe(value)
         {
             return Ok(());
         }
 
         let blocking = self
-            .interlocks_of(tag)
-            .find(|(_, view)| view.blocks() && !self.awaits_verdict(view));
+            .guarding(&context.site, ownerships, tag)
+            .find(|(_, view)| view.blocks() && !self.awaits_verdict(context.feature_level, view));
         match blocking {
             None => Ok(()),
             Some((name, view)) => Err((
                 ErrorCode::InterlockTripped,
-                self.describe_blocked(name, tag, &view),
+                view.describe_blocked(&context.site, name, tag),
             )),
         }
     }
+}
 
-    /// Describes which interlock blocks a tag, why, and which value may still be set.
-    pub(crate) fn describe_blocked(
-        &self,
-        name: &Name,
-        tag: &TagPath,
-        view: &InterlockView<'_>,
-    ) -> Message {
-        let spec = self.site.tag(tag).map(|(_, spec)| spec);
-        let safe = spec.and_then(|spec| {
-            Some(text::with_unit(
-                &text::tag_value(Some(spec), spec.safe.as_ref()?),
-                &spec.unit,
-            ))
-        });
-        let exception = safe.map_or_else(Message::default, |safe| msg!(except_to, safe));
+impl Machine {
+    /// Returns an interlock; `None` if it is not configured.
+    pub fn interlock(&self, name: &str) -> Option<InterlockView<'_>> {
+        self.interlocks.view(&self.site, &self.ownerships, name)
+    }
 
-        let stage = view.spec.stage.as_str();
-        let reason = view.describe_requirement();
-        msg!(interlock_blocks, stage, name, tag, exception, reason)
+    /// Returns every interlock, ordered by name.
+    pub fn interlocks(&self) -> impl Iterator<Item = (&Name, InterlockView<'_>)> {
+        self.site
+            .interlocks
+            .keys()
+            .filter_map(|name| Some((name, self.interlock(name.as_str())?)))
+    }
+
+    /// Returns the interlocks that guard a tag.
+    pub fn interlocks_of<'a>(
+        &'a self,
+        tag: &'a TagPath,
+    ) -> impl Iterator<Item = (&'a Name, InterlockView<'a>)> {
+        self.interlocks.guarding(&self.site, &self.ownerships, tag)
+    }
+
+    /// Returns whether commands are accepted although the interlock is unknown or pending. They
+    /// wait at the owner until their deadlines.
+    pub fn awaits_verdict(&self, view: &InterlockView<'_>) -> bool {
+        self.interlocks.awaits_verdict(self.feature_level, view)
     }
 }

@@ -81,7 +81,9 @@ impl Machine {
             self.control_locks
                 .check_write(&self.context(), tag, &value, actor)
                 .err(),
-            self.check_interlocks(tag, &value).err(),
+            self.interlocks
+                .check_write(&self.context(), &self.ownerships, tag, &value)
+                .err(),
             needs_selection.then(|| {
                 (
                     ErrorCode::SelectionNeeded,

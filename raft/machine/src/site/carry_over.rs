@@ -12,7 +12,7 @@
 use super::succession::Succession;
 use super::tag_edit::TagEdit;
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
-use crate::interlocks::{InterlockState, Verdict};
+use crate::interlocks::{InterlockState, Interlocks, Verdict};
 use crate::reply::Effect;
 use crate::restores::{Restore, RestoreState};
 use crate::{CommandKind, FeatureLevel, Machine, TagCommand, text};
@@ -29,6 +29,47 @@ pub(super) struct CarriedSetpoint {
     pub(super) is_ended: bool,
     /// For the plan and the audit log.
     pub(super) description: Message,
+}
+
+impl Interlocks {
+    /// A defeat is not carried over, because the match of two interlocks can be wrong.
+    fn carry_trips(&mut self, succession: &Succession<'_>) {
+        let states = &mut self.states;
+
+        for (&old, &new) in &succession.renamed_interlocks {
+            let Some(state) = states.get(old) else {
+                continue;
+            };
+            let has_tripped =
+                state.latched || matches!(state.verdict, Some(Verdict::Tripped { .. }));
+            let has_used_delay = !state.delay_used.is_zero()
+                || matches!(state.verdict, Some(Verdict::Pending { .. }));
+
+            // One interlock can replace several. A latch outranks a trip, and a trip a delay.
+            let is_carried = match states.get(new) {
+                Some(other) => has_tripped && !other.latched,
+                None => has_tripped || has_used_delay,
+            };
+            if is_carried {
+                let carried = InterlockState {
+                    defeat: None,
+                    ..state.clone()
+                };
+                states.insert(new.clone(), carried);
+            }
+        }
+    }
+
+    fn carry_forcings(&mut self, succession: &Succession<'_>) {
+        for (tag, interlocks) in std::mem::take(&mut self.unfinished) {
+            if let Some(tag) = succession.tag(&tag) {
+                let renamed = interlocks
+                    .iter()
+                    .map(|name| succession.interlock(name).clone());
+                self.unfinished.insert(tag.clone(), renamed.collect());
+            }
+        }
+    }
 }
 
 impl Machine {
@@ -76,8 +117,8 @@ impl Machine {
         }
         self.audit_carried_setpoints(descriptions);
 
-        self.carry_trips(&succession);
-        self.carry_forcings(&succession);
+        self.interlocks.carry_trips(&succession);
+        self.interlocks.carry_forcings(&succession);
     }
 
     /// Decides about a tag's setpoint, if it has one.
@@ -191,47 +232,6 @@ impl Machine {
             detail: Message::join(descriptions, "\n"),
             reason: "",
         });
-    }
-
-    /// A defeat is not carried over, because the match of two interlocks can be wrong.
-    fn carry_trips(&mut self, succession: &Succession<'_>) {
-        let states = &mut self.interlocks.states;
-
-        for (&old, &new) in &succession.renamed_interlocks {
-            let Some(state) = states.get(old) else {
-                continue;
-            };
-            let has_tripped =
-                state.latched || matches!(state.verdict, Some(Verdict::Tripped { .. }));
-            let has_used_delay = !state.delay_used.is_zero()
-                || matches!(state.verdict, Some(Verdict::Pending { .. }));
-
-            // One interlock can replace several. A latch outranks a trip, and a trip a delay.
-            let is_carried = match states.get(new) {
-                Some(other) => has_tripped && !other.latched,
-                None => has_tripped || has_used_delay,
-            };
-            if is_carried {
-                let carried = InterlockState {
-                    defeat: None,
-                    ..state.clone()
-                };
-                states.insert(new.clone(), carried);
-            }
-        }
-    }
-
-    fn carry_forcings(&mut self, succession: &Succession<'_>) {
-        for (tag, interlocks) in std::mem::take(&mut self.interlocks.unfinished) {
-            if let Some(tag) = succession.tag(&tag) {
-                let renamed = interlocks
-                    .iter()
-                    .map(|name| succession.interlock(name).clone());
-                self.interlocks
-                    .unfinished
-                    .insert(tag.clone(), renamed.collect());
-            }
-        }
     }
 }
 

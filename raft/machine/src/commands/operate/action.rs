@@ -112,7 +112,8 @@ impl Machine {
         if is_accepted && self.is_stop(&record) {
             self.cancel_for_stop(&record, effects);
         } else if is_accepted && !self.sets_safe_value(&record) {
-            self.replace_safe_actions(&record.tag);
+            self.interlocks
+                .replace_safe_actions(&self.site, &record.tag);
         }
 
         Ok(self.command_reply(record, refusal))

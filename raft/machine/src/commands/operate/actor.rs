@@ -107,7 +107,8 @@ impl Machine {
                 state: CommandState::Verified,
                 time: self.new_setpoint_time(),
             };
-            self.replace_forcing(&tag, &setpoint.value);
+            self.interlocks
+                .replace_forcing(&self.site, &tag, &setpoint.value);
             self.setpoints.insert(tag.clone(), Arc::new(setpoint));
             self.drifts.end(&tag, effects);
             self.operate.ramps.remove(&tag);

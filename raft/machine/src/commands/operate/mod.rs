@@ -22,6 +22,7 @@ pub use actor::{ActionSender, Assignment};
 pub use failure::UnseenFailure;
 pub use ramp::{Ramp, RampOp, RampProgress, RampState};
 pub use select::{Selection, SelectionRequest};
+pub(crate) use stop::stop_action;
 
 use crate::Machine;
 use crate::reply::{Effect, Rejection, Reply};

@@ -269,7 +269,11 @@ impl Machine {
         };
 
         let target = record.accepted.as_ref();
-        if target.is_some_and(|target| self.check_interlocks(&record.tag, target).is_ok()) {
+        if target.is_some_and(|target| {
+            self.interlocks
+                .check_write(&self.context(), &self.ownerships, &record.tag, target)
+                .is_ok()
+        }) {
             self.announce_ramp_failure(&record, cause, effects);
         }
     }

@@ -7,16 +7,14 @@ use crate::audit::AuditEvent;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{CommandKind, TagCommand};
 use crate::{FeatureLevel, Machine};
-use labkeeper_model::site::{SafeRamp, Takeover};
+use labkeeper_model::site::{SafeRamp, SiteSpec, Takeover};
 use labkeeper_model::{CommandState, ErrorCode, Message, TagPath, Value, msg};
 use std::sync::Arc;
 
 impl Machine {
     /// Returns the stop action of a setpoint.
     pub fn stop_action(&self, setpoint: &TagPath) -> Option<TagPath> {
-        self.site
-            .stop_action(setpoint)
-            .filter(|_| self.feature_level() >= FeatureLevel::Four)
+        stop_action(&self.site, self.feature_level, setpoint)
     }
 
     /// Returns whether a command is a stop. It then overtakes other commands, and no hold, control
@@ -240,4 +238,14 @@ impl Machine {
 
 fn stopped_by(actor: &str) -> (ErrorCode, Message) {
     (ErrorCode::Cancelled, msg!(stopped_by, actor))
+}
+
+/// Returns the stop action of a setpoint.
+pub(crate) fn stop_action(
+    site: &SiteSpec,
+    level: FeatureLevel,
+    setpoint: &TagPath,
+) -> Option<TagPath> {
+    site.stop_action(setpoint)
+        .filter(|_| level >= FeatureLevel::Four)
 }
