@@ -16,6 +16,8 @@ use std::sync::Arc;
 pub(crate) struct Context {
     /// The index of the entry.
     pub(crate) applied: LogIndex,
+    /// The highest Raft term of any applied entry.
+    pub(crate) term: u64,
     /// The site time.
     pub(crate) time: Timestamp,
     pub(crate) feature_level: FeatureLevel,
@@ -44,6 +46,7 @@ impl Machine {
     pub(crate) fn context(&self) -> Context {
         Context {
             applied: self.applied,
+            term: self.term,
             time: self.time,
             feature_level: self.feature_level,
             site: Arc::clone(&self.site),

@@ -287,8 +287,14 @@ impl Machine {
                 self.ramp_op(&tag, op, (actor, reason), effects)
             }
             Operation::Select(request) => self.select(request, origin, effects),
-            Operation::Countersign(request) => self.countersign(&request, actor, effects),
-            Operation::Deselect { id, tag } => self.deselect(&id, &tag, actor, effects),
+            Operation::Countersign(request) => {
+                self.operate
+                    .countersign(&self.context(), &request, actor, &mut self.audit, effects)
+            }
+            Operation::Deselect { id, tag } => {
+                self.operate
+                    .deselect(&self.context(), &id, &tag, actor, &mut self.audit, effects)
+            }
             Operation::ReleaseHold { tag, adopt } => {
                 self.release_hold(&tag, adopt, (actor, reason), effects)
             }

@@ -11,6 +11,7 @@ use crate::access::Caller;
 use crate::audit::AuditLog;
 use crate::cluster::nodes::Nodes;
 use crate::commands::CommandTable;
+use crate::commands::lifecycle::command_phase;
 use crate::ownership::device_moves::PendingMoves;
 use crate::ownership::drift::Drifts;
 use crate::ownership::hold::Holds;
@@ -126,8 +127,9 @@ impl Machine {
         };
 
         // The phase of a command depends on the site and the setpoints, so the table is built last.
-        machine.commands =
-            CommandTable::from_records(dump.commands, |record| machine.command_phase(record));
+        machine.commands = CommandTable::from_records(dump.commands, |record| {
+            command_phase(&machine.site, &machine.setpoints, record)
+        });
 
         for violation in machine.violations_when_restored() {
             machine.violation_log.record(violation);

@@ -6,7 +6,7 @@
 //! made.
 
 use crate::alarms::is_permanent_alarm;
-use crate::commands::lifecycle::{is_set_by, is_valid_transition};
+use crate::commands::lifecycle::{command_phase, is_set_by, is_valid_transition};
 use crate::commands::{COMMANDS_MAX, CommandPhase};
 use crate::dedup::DEDUP_ENTRIES_MAX;
 use crate::invariant::{Invariant, InvariantViolation};
@@ -24,7 +24,7 @@ impl Machine {
         let mut checker = self.check_records();
         let indexes_agree = self
             .commands
-            .indexes_agree(|record| self.command_phase(record));
+            .indexes_agree(|record| command_phase(&self.site, &self.setpoints, record));
         checker.check(indexes_agree, Invariant::IndexesAgree, || {
             "an index of the commands is off".into()
         });
@@ -327,7 +327,7 @@ impl StateChecker<'_> {
                 || format!("{record:?}"),
             );
 
-            let phase = self.machine.command_phase(&record);
+            let phase = command_phase(&self.machine.site, &self.machine.setpoints, &record);
             let unfinished = matches!(
                 record.state(),
                 CommandState::Committed | CommandState::Dispatched

@@ -205,7 +205,9 @@ impl Machine {
                 written,
                 unconfirmed,
             } => self.report_lease_loss(node, at, &written, &unconfirmed, effects),
-            AlarmCommand::ReportFailureSeen { command } => Ok(self.report_failure_seen(&command)),
+            AlarmCommand::ReportFailureSeen { command } => {
+                Ok(self.operate.report_failure_seen(&self.commands, &command))
+            }
             AlarmCommand::ReportFailedStop { tag, cause } => {
                 Ok(self.report_failed_stop(&tag, &cause, effects))
             }

@@ -17,11 +17,14 @@
 
 use crate::alarms::Alarms;
 use crate::audit::AuditEvent;
+use crate::commands::lifecycle::command_phase;
 use crate::commands::{CommandPhase, CommandTable};
 use crate::ownership::OwnerExit;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
-use crate::{CommandKind, FeatureLevel, Machine, RequestOrigin, TakeoverCause, TakeoverRecord};
+use crate::{
+    CommandKind, FeatureLevel, Machine, RequestOrigin, TagCommand, TakeoverCause, TakeoverRecord,
+};
 use labkeeper_alarm::{Ack, Alarm, Condition, Quality};
 use labkeeper_model::{CommandState, Epoch, ErrorCode, TagPath, Timestamp, msg};
 use std::sync::Arc;
@@ -129,6 +132,51 @@ fn keeps_owner(takeover: &TakeoverRecord) -> bool {
     takeover.cause == TakeoverCause::Released
         && takeover.from == Some(takeover.to)
         && takeover.ended == Some(takeover.assigned)
+}
+
+impl CommandTable {
+    /// Moves the steps of a command with its deadline, because its settling time and its retention
+    /// count from them. A command that ended before `started` keeps its dates.
+    fn correct_times(
+        &mut self,
+        step: TimeStep,
+        started: Timestamp,
+        phase_of: impl Fn(&TagCommand) -> CommandPhase,
+    ) {
+        let mut records: Vec<_> = self.stored().cloned().collect();
+        for stored in &mut records {
+            let Some(mut record) = stored.load() else {
+                continue;
+            };
+
+            let is_current = phase_of(&record) != CommandPhase::Ended
+                || record.steps.iter().any(|(_, time)| *time >= started);
+            if is_current && step.level >= FeatureLevel::Four {
+                let record = Arc::make_mut(&mut record);
+                step.adjust_timers(
+                    record
+                        .steps
+                        .iter_mut()
+                        .map(|(_, time)| time)
+                        .chain([&mut record.deadline]),
+                );
+            } else if record.deadline > step.to
+                || record.steps.iter().any(|(_, time)| *time > step.to)
+            {
+                let record = Arc::make_mut(&mut record);
+                step.adjust_date(&mut record.deadline);
+                for (_, time) in record.steps.iter_mut() {
+                    *time = step.to.min(*time);
+                }
+            } else {
+                continue;
+            }
+            // Later entries pack it again. Doing that here would delay lease renewals.
+            *stored = record.into();
+        }
+
+        *self = Self::from_records(records, phase_of);
+    }
 }
 
 impl Machine {
@@ -244,7 +292,9 @@ impl Machine {
         // The commands come first, because their times are compared with those of the sessions.
         self.adjust_commands(step);
         self.adjust_ownership(step);
-        self.adjust_operations(step);
+        self.control_locks.correct_times(step);
+        self.interlocks.correct_times(step);
+        self.operate.correct_times(step);
         self.adjust_alarms(step, effects);
 
         for restore in self.restores.iter_mut() {
@@ -308,8 +358,7 @@ impl Machine {
         self.quarantines.correct_times(step);
     }
 
-    /// Moves the steps of a command with its deadline, because its settling time and its retention
-    /// count from them. A command that ended before the running nodes started keeps its dates.
+    /// A command that ended before the running nodes started keeps its dates.
     fn adjust_commands(&mut self, step: TimeStep) {
         let started = self
             .sessions
@@ -318,73 +367,9 @@ impl Machine {
             .min()
             .unwrap_or(step.from);
 
-        let mut records: Vec<_> = self.commands.stored().cloned().collect();
-        for stored in &mut records {
-            let Some(mut record) = stored.load() else {
-                continue;
-            };
-
-            let is_current = self.command_phase(&record) != CommandPhase::Ended
-                || record.steps.iter().any(|(_, time)| *time >= started);
-            if is_current && step.level >= FeatureLevel::Four {
-                let record = Arc::make_mut(&mut record);
-                step.adjust_timers(
-                    record
-                        .steps
-                        .iter_mut()
-                        .map(|(_, time)| time)
-                        .chain([&mut record.deadline]),
-                );
-            } else if record.deadline > step.to
-                || record.steps.iter().any(|(_, time)| *time > step.to)
-            {
-                let record = Arc::make_mut(&mut record);
-                step.adjust_date(&mut record.deadline);
-                for (_, time) in record.steps.iter_mut() {
-                    *time = step.to.min(*time);
-                }
-            } else {
-                continue;
-            }
-            // Later entries pack it again. Doing that here would delay lease renewals.
-            *stored = record.into();
-        }
-
-        self.commands = CommandTable::from_records(records, |record| self.command_phase(record));
-    }
-
-    fn adjust_operations(&mut self, step: TimeStep) {
-        for lock in self.control_locks.held.values_mut() {
-            step.adjust_date(&mut lock.since);
-            step.adjust_timers(
-                lock.handover_request
-                    .iter_mut()
-                    .map(|request| &mut request.at)
-                    .chain([&mut lock.until]),
-            );
-        }
-        step.adjust_dates(
-            self.control_locks
-                .lost
-                .values_mut()
-                .map(|loss| &mut loss.at),
-        );
-
-        self.interlocks.correct_times(step);
-
-        for failure in &mut self.operate.unseen {
-            step.adjust_timer(&mut failure.due);
-        }
-        for ramp in self.operate.ramps.values_mut() {
-            step.adjust_timers(ramp.start.iter_mut().map(|(_, time)| time));
-            step.adjust_date(&mut ramp.since);
-        }
-        step.adjust_timers(
-            self.operate
-                .selections
-                .values_mut()
-                .map(|selection| &mut selection.until),
-        );
+        self.commands.correct_times(step, started, |record| {
+            command_phase(&self.site, &self.setpoints, record)
+        });
     }
 
     fn adjust_alarms(&mut self, step: TimeStep, effects: &mut Vec<Effect>) {

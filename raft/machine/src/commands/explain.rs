@@ -221,7 +221,8 @@ impl Machine {
     }
 
     fn explain_selection(&self, tag: &TagPath, spec: &TagSpec, actor: &str) -> Option<Explanation> {
-        self.describe_selection_rule(tag, spec, actor)
+        self.operate
+            .describe_selection_rule(&self.context(), tag, spec, actor)
             .map(|(code, message)| match code {
                 Some(code) => Explanation::refuses("selection", code, message),
                 None => Explanation::informs("selection", message),

@@ -23,7 +23,7 @@ use crate::Machine;
 use crate::commands::CommandPhase;
 use crate::invariant::Invariant;
 use crate::reply::Effect;
-use crate::state::{CommandKind, Setpoint, TagCommand};
+use crate::state::{CommandKind, Setpoint, Setpoints, TagCommand};
 use crate::text::MESSAGE_LEN_MAX;
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{
@@ -100,25 +100,28 @@ pub(crate) fn is_set_by(setpoint: &Setpoint, record: &TagCommand) -> bool {
     setpoint.command_id == record.id && setpoint.revision == record.revision
 }
 
-impl Machine {
-    /// Returns whether the owner has work left for a command. Of a tag's setpoint commands, only
-    /// the one that made the current setpoint can be outstanding.
-    pub(crate) fn command_phase(&self, record: &TagCommand) -> CommandPhase {
-        if record.kind == CommandKind::Action {
-            return phase_by_state(&self.site, record);
-        }
-
-        let is_latest = self
-            .setpoints
-            .get(&record.tag)
-            .is_some_and(|setpoint| is_set_by(setpoint, record));
-        if is_latest {
-            phase_by_state(&self.site, record)
-        } else {
-            CommandPhase::Ended
-        }
+/// Returns whether the owner has work left for a command. Of a tag's setpoint commands, only
+/// the one that made the current setpoint can be outstanding.
+pub(crate) fn command_phase(
+    site: &SiteSpec,
+    setpoints: &Setpoints,
+    record: &TagCommand,
+) -> CommandPhase {
+    if record.kind == CommandKind::Action {
+        return phase_by_state(site, record);
     }
 
+    let is_latest = setpoints
+        .get(&record.tag)
+        .is_some_and(|setpoint| is_set_by(setpoint, record));
+    if is_latest {
+        phase_by_state(site, record)
+    } else {
+        CommandPhase::Ended
+    }
+}
+
+impl Machine {
     /// Returns the command that made a tag's current setpoint, if the owner has not finished it.
     pub(crate) fn outstanding_setpoint_command(&self, tag: &TagPath) -> Option<CommandId> {
         let setpoint = self.setpoints.get(tag)?;
@@ -168,7 +171,7 @@ impl Machine {
         }
         self.audit.write_outcome(&self.context(), &record);
 
-        let phase = self.command_phase(&record);
+        let phase = command_phase(&self.site, &self.setpoints, &record);
         let may_undo = before == CommandState::Committed
             && record.kind == CommandKind::Setpoint
             && record.probe_before.is_some();
@@ -177,7 +180,8 @@ impl Machine {
 
         self.interlocks.replace_forcing_if_sent(&self.site, &record);
         self.commands.insert(record, phase);
-        self.sync_ramp_with_command(id);
+        self.operate
+            .sync_ramp_with_command(&self.commands, id, self.time);
         effects.push(Effect::CommandChanged { id: *id });
 
         if let Some(record) = unsent {

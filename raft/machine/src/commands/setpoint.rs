@@ -49,7 +49,7 @@ impl Machine {
 
         let validated = self.validate_setpoint(&request, &origin);
         // The validation needs the selection, so it is consumed only afterwards.
-        self.consume_selection(&request.tag, &request.id);
+        self.operate.consume_selection(&request.tag, &request.id);
         let refusal = validated
             .as_ref()
             .err()
@@ -82,7 +82,14 @@ impl Machine {
         }
 
         let accepted = self.admit_write((tag, spec), &request.value, &origin.actor)?;
-        self.check_selection((tag, spec), &request.id, &accepted, &origin.actor)?;
+        self.operate.check_selection(
+            &self.context(),
+            &self.access,
+            (tag, spec),
+            &request.id,
+            &accepted,
+            &origin.actor,
+        )?;
         self.run_records.check_repeated_start(
             &self.site,
             self.feature_level,
@@ -175,7 +182,7 @@ impl Machine {
             probe_before: kept_value,
             ..new_command(&context, request, origin, Ok(accepted))
         };
-        let record = self.store_new_command(record, effects);
+        let record = self.commands.store_new(record, effects);
         self.audit
             .write_command(&context, &record, previous_value, detail);
         record
@@ -198,7 +205,7 @@ impl Machine {
         let detail = context.stored(refusal.message.clone(), MESSAGE_LEN_MAX);
 
         let record = new_command(&context, request, origin, Err(refusal));
-        let record = self.store_new_command(record, effects);
+        let record = self.commands.store_new(record, effects);
         self.audit.write_command(&context, &record, None, detail);
         record
     }

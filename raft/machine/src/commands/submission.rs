@@ -9,6 +9,7 @@
 
 use super::admission::AdmissionError;
 use super::{CommandPhase, DEADLINE_AHEAD_MAX};
+use crate::commands::CommandTable;
 use crate::context::Context;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{ActionCall, CommandKind, TagCommand};
@@ -152,9 +153,9 @@ pub(super) fn check_deadline(
     })
 }
 
-impl Machine {
+impl CommandTable {
     /// Stores a new command. A refused one is stored too, so that a retry gets the same result.
-    pub(super) fn store_new_command(
+    pub(super) fn store_new(
         &mut self,
         record: TagCommand,
         effects: &mut Vec<Effect>,
@@ -166,11 +167,13 @@ impl Machine {
         };
         let record = Arc::new(record);
 
-        self.commands.insert(Arc::clone(&record), phase);
+        self.insert(Arc::clone(&record), phase);
         effects.push(Effect::CommandChanged { id: record.id });
         record
     }
+}
 
+impl Machine {
     /// Returns the reply for a new command. Below feature level 4 the stored refusal has no id, so
     /// the reply gets the one that has.
     pub(super) fn command_reply(

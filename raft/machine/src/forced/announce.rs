@@ -97,7 +97,7 @@ impl Machine {
                 && !is_fallen(tag)
                 && let Some(finding) = self.policy_finding(tag, actual)
             {
-                self.forget_failed_setpoint(tag);
+                self.operate.forget_failed_setpoint(&self.setpoints, tag);
                 events.entry(finding).or_default().insert(tag);
             }
         }

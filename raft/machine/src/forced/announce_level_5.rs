@@ -31,7 +31,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) {
         for tag in tags {
-            self.forget_failed_setpoint(tag);
+            self.operate.forget_failed_setpoint(&self.setpoints, tag);
         }
 
         // Each repeat follows a new switching on, so none is merged.

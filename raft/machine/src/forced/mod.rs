@@ -71,7 +71,7 @@ impl Machine {
 
         if !is_outdated && !was_set_since {
             self.force_output(tag, &msg!(by_lease_loss), at, effects);
-            self.forget_failed_setpoint(tag);
+            self.operate.forget_failed_setpoint(&self.setpoints, tag);
         }
     }
 

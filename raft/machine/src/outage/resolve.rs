@@ -272,7 +272,15 @@ impl Machine {
             .finalize();
         let id = CommandId(std::array::from_fn(|index| hash[index]));
         let deadline = self.time.saturating_add(STOP_DEADLINE);
-        self.check_selection((&tag, spec), &id, &value, &origin.actor)
+        self.operate
+            .check_selection(
+                &self.context(),
+                &self.access,
+                (&tag, spec),
+                &id,
+                &value,
+                &origin.actor,
+            )
             .map_err(|(code, text)| Rejection::new(code, text))?;
 
         let request = SetpointRequest {

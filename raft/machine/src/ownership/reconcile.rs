@@ -57,7 +57,7 @@ impl Machine {
             self.detect_lease_loss(&tag, &fallen, epoch, effects);
             if self.is_found_safe(&tag, &outcome) {
                 self.interrupt_work_on(&tag, ErrorCode::Cancelled, &msg!(before_takeover));
-                self.forget_failed_setpoint(&tag);
+                self.operate.forget_failed_setpoint(&self.setpoints, &tag);
                 found_safe.push(tag.clone());
             } else if self.is_silent_switch_off(&tag, &outcome) {
                 switched_off.push(tag.clone());

@@ -300,7 +300,14 @@ impl Machine {
         let (_, spec) = self.site.tag(&tag).ok_or_else(missing)?;
         self.admit_write((&tag, spec), &Value::Bool(true), &record.user)
             .and_then(|value| {
-                self.check_selection((&tag, spec), &record.request_id, &value, &record.user)
+                self.operate.check_selection(
+                    &self.context(),
+                    &self.access,
+                    (&tag, spec),
+                    &record.request_id,
+                    &value,
+                    &record.user,
+                )
             })
             .map_err(|(code, message)| Rejection::new(code, message))?;
 

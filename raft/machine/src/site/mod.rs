@@ -15,6 +15,7 @@ pub(crate) mod versions;
 mod warnings;
 
 use crate::audit::AuditEvent;
+use crate::commands::lifecycle::command_phase;
 use crate::ownership::OwnerExit;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::request::RequestOrigin;
@@ -282,12 +283,12 @@ impl Machine {
             .map(|s| s.command_id)
             .collect();
 
-        for id in written
-            .into_iter()
-            .chain(self.actions_with_changed_verify(previous))
-        {
+        for id in written.into_iter().chain(
+            self.commands
+                .actions_with_changed_verify(previous, &self.site),
+        ) {
             if let Some(record) = self.commands.remove(&id) {
-                let phase = self.command_phase(&record);
+                let phase = command_phase(&self.site, &self.setpoints, &record);
                 self.commands.insert(record, phase);
             }
         }

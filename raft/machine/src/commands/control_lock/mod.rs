@@ -28,6 +28,7 @@ mod view;
 
 use crate::RequestOrigin;
 use crate::audit::AuditLog;
+use crate::cluster::time_correction::TimeStep;
 use crate::context::Context;
 use crate::reply::{Effect, Rejection, Reply};
 use labkeeper_model::site::SiteSpec;
@@ -194,5 +195,18 @@ impl ControlLocks {
             ControlOp::Ask => self.ask(context, &scope, actor, reason, audit, effects),
             ControlOp::Break => self.break_lock(context, &scope, actor, reason, audit, effects),
         }
+    }
+
+    pub(crate) fn correct_times(&mut self, step: TimeStep) {
+        for lock in self.held.values_mut() {
+            step.adjust_date(&mut lock.since);
+            step.adjust_timers(
+                lock.handover_request
+                    .iter_mut()
+                    .map(|request| &mut request.at)
+                    .chain([&mut lock.until]),
+            );
+        }
+        step.adjust_dates(self.lost.values_mut().map(|loss| &mut loss.at));
     }
 }

@@ -9,6 +9,7 @@
 //! `report` applies the owner's reports on an action. The owner ensures that an action is sent at
 //! most once: it reports that it is about to send it, and waits until that report is committed.
 
+use crate::commands::CommandTable;
 use crate::commands::safe_value::is_safe_action;
 use crate::commands::setpoint::is_same_value;
 use crate::commands::submission::{
@@ -48,6 +49,35 @@ pub struct ActionRequest {
     /// The named arguments as a JSON object; empty for none.
     pub arguments: String,
     pub sender: ActionSender,
+}
+
+impl CommandTable {
+    /// Returns the `written` actions of tags that have gained or lost their `verify`. All stored
+    /// commands are scanned only if there is such a tag, because the scan delays the following
+    /// entries.
+    pub(crate) fn actions_with_changed_verify(
+        &self,
+        previous: &SiteSpec,
+        next: &SiteSpec,
+    ) -> Vec<CommandId> {
+        let verified = |site: &SiteSpec| {
+            site.tags()
+                .filter(|(_, _, tag)| tag.verify.is_some())
+                .map(|(path, ..)| path)
+                .collect::<BTreeSet<_>>()
+        };
+        let changed = &verified(previous) ^ &verified(next);
+        if changed.is_empty() {
+            return Vec::new();
+        }
+
+        let is_written = |record: &&Arc<TagCommand>| record.state() == CommandState::Written;
+        self.actions()
+            .filter(is_written)
+            .filter(|record| changed.contains(&record.tag))
+            .map(|record| record.id)
+            .collect()
+    }
 }
 
 impl Machine {
@@ -91,7 +121,7 @@ impl Machine {
         }
 
         let outcome = self.validate_action(&request, &origin, &requested);
-        self.consume_selection(&request.tag, &request.id);
+        self.operate.consume_selection(&request.tag, &request.id);
         let refusal = outcome
             .as_ref()
             .err()
@@ -100,7 +130,7 @@ impl Machine {
         let is_accepted = outcome.is_ok();
         let context = self.context();
         let record = new_command(&context, request, origin, requested, outcome);
-        let record = self.store_new_command(record, effects);
+        let record = self.commands.store_new(record, effects);
 
         let detail = match &record.error {
             None if !record.call.arguments.is_empty() => msg!(action_run, record.call.arguments),
@@ -167,7 +197,14 @@ impl Machine {
             Some(value) => value,
             None => self.admit_write((tag, spec), requested, &origin.actor)?,
         };
-        self.check_selection((tag, spec), &request.id, &accepted, &origin.actor)?;
+        self.operate.check_selection(
+            &self.context(),
+            &self.access,
+            (tag, spec),
+            &request.id,
+            &accepted,
+            &origin.actor,
+        )?;
 
         check_deadline(CommandKind::Action, tag, request.deadline, self.time)?;
 
@@ -195,7 +232,7 @@ impl Machine {
     }
 
     /// Returns the value that an action writes if the request has none.
-    pub(super) fn default_action_value(&self, tag: &TagPath) -> Value {
+    fn default_action_value(&self, tag: &TagPath) -> Value {
         self.site
             .tag(tag)
             .map_or(Value::Bool(true), |(_, spec)| spec.default_action_value())
@@ -221,30 +258,6 @@ impl Machine {
             };
             self.end_command(&id, state, (code, msg!(tag_removed, tag)), effects);
         }
-    }
-
-    /// Returns the `written` actions of tags that have gained or lost their `verify`. All stored
-    /// commands are scanned only if there is such a tag, because the scan delays the following
-    /// entries.
-    pub(crate) fn actions_with_changed_verify(&self, previous: &SiteSpec) -> Vec<CommandId> {
-        let verified = |site: &SiteSpec| {
-            site.tags()
-                .filter(|(_, _, tag)| tag.verify.is_some())
-                .map(|(path, ..)| path)
-                .collect::<BTreeSet<_>>()
-        };
-        let changed = &verified(previous) ^ &verified(&self.site);
-        if changed.is_empty() {
-            return Vec::new();
-        }
-
-        let is_written = |record: &&Arc<TagCommand>| record.state() == CommandState::Written;
-        self.commands
-            .actions()
-            .filter(is_written)
-            .filter(|record| changed.contains(&record.tag))
-            .map(|record| record.id)
-            .collect()
     }
 }
 

@@ -12,6 +12,7 @@ use crate::commands::admission::invalid_value_error;
 use crate::reply::Effect;
 use crate::state::{CommandKind, Setpoint, TagCommand};
 use crate::{FeatureLevel, Machine};
+use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{
     CommandId, CommandState, ErrorCode, Message, Name, Revision, SystemAlarm, TagPath, Timestamp,
     Value, msg,
@@ -74,7 +75,7 @@ impl Machine {
         // All values are checked before the first one is stored.
         let accepted = assignments
             .iter()
-            .map(|assignment| self.accept_assignment(&action, assignment))
+            .map(|assignment| accept_assignment(&self.site, &action, assignment))
             .collect::<Result<Vec<_>, _>>()?;
         for ((tag, value), assignment) in accepted.into_iter().zip(assignments) {
             let revision = self
@@ -116,29 +117,6 @@ impl Machine {
         }
 
         Ok(())
-    }
-
-    fn accept_assignment(
-        &self,
-        action: &TagCommand,
-        assignment: &Assignment,
-    ) -> Result<(TagPath, Value), Message> {
-        let unknown = || msg!(unknown_tag, assignment.tag);
-        let (name, device) = self
-            .site
-            .devices
-            .get_key_value(action.tag.device())
-            .ok_or_else(unknown)?;
-        let spec = device
-            .tags
-            .get(&assignment.tag)
-            .filter(|spec| spec.action.is_none())
-            .ok_or_else(unknown)?;
-        let tag = TagPath::new(&device.segment, name, &assignment.tag);
-        let value = spec
-            .accept(&assignment.value)
-            .map_err(|error| invalid_value_error(&tag, spec, &assignment.value, &error).1)?;
-        Ok((tag, value))
     }
 
     /// Keeps the remaining time of each running timer across a correction of the time. The timer
@@ -266,4 +244,26 @@ impl Machine {
             effects,
         );
     }
+}
+
+fn accept_assignment(
+    site: &SiteSpec,
+    action: &TagCommand,
+    assignment: &Assignment,
+) -> Result<(TagPath, Value), Message> {
+    let unknown = || msg!(unknown_tag, assignment.tag);
+    let (name, device) = site
+        .devices
+        .get_key_value(action.tag.device())
+        .ok_or_else(unknown)?;
+    let spec = device
+        .tags
+        .get(&assignment.tag)
+        .filter(|spec| spec.action.is_none())
+        .ok_or_else(unknown)?;
+    let tag = TagPath::new(&device.segment, name, &assignment.tag);
+    let value = spec
+        .accept(&assignment.value)
+        .map_err(|error| invalid_value_error(&tag, spec, &assignment.value, &error).1)?;
+    Ok((tag, value))
 }

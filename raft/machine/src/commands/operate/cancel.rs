@@ -9,6 +9,7 @@ use crate::audit::AuditEvent;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{CommandKind, TagCommand};
 use crate::text::{self, ACTOR_LEN_MAX, REASON_LEN_MAX};
+use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode, msg};
 
 impl Machine {
@@ -33,7 +34,7 @@ impl Machine {
             return Ok(Reply::Command(record));
         }
 
-        if self.is_stoppable(&record) {
+        if is_stoppable(&self.site, &record) {
             // A repeated request changes nothing, so a retry adds no second audit entry.
             if record.call.stop_requested_by.is_none() {
                 self.commands
@@ -84,18 +85,17 @@ impl Machine {
             .map(|record| Reply::Command(std::sync::Arc::clone(record)))
             .ok_or_else(unknown)
     }
+}
 
-    /// Returns whether a command is a running action with its own timeout. Such actions exist only
-    /// from feature level 3 on. A server's method cannot be stopped. It has a timeout only from
-    /// level 4 on.
-    fn is_stoppable(&self, record: &TagCommand) -> bool {
-        let timeout = self
-            .site
-            .tag(&record.tag)
-            .filter(|(_, spec)| spec.source.variable().is_none())
-            .and_then(|(_, spec)| spec.action.as_ref()?.timeout);
-        record.kind == CommandKind::Action
-            && record.state() == CommandState::Dispatched
-            && timeout.is_some()
-    }
+/// Returns whether a command is a running action with its own timeout. Such actions exist only
+/// from feature level 3 on. A server's method cannot be stopped. It has a timeout only from
+/// level 4 on.
+fn is_stoppable(site: &SiteSpec, record: &TagCommand) -> bool {
+    let timeout = site
+        .tag(&record.tag)
+        .filter(|(_, spec)| spec.source.variable().is_none())
+        .and_then(|(_, spec)| spec.action.as_ref()?.timeout);
+    record.kind == CommandKind::Action
+        && record.state() == CommandState::Dispatched
+        && timeout.is_some()
 }

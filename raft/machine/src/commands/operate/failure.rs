@@ -9,9 +9,13 @@
 //! Nodes report what they have returned, so clients of every version take part. A lost report
 //! causes an alarm too many, and never one too few.
 
+use crate::commands::CommandTable;
+use crate::commands::operate::OperateState;
 use crate::outage::Work;
 use crate::reply::{Effect, Reply};
+use crate::state::Setpoints;
 use crate::{ActionSender, CommandKind, FeatureLevel, Machine, TagCommand, text};
+use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{
     AlarmId, CommandId, CommandState, ErrorCode, Message, SystemAlarm, TagPath, Timestamp, msg,
 };
@@ -33,6 +37,40 @@ pub struct UnseenFailure {
     pub command: CommandId,
     /// When it raises the alarm.
     pub due: Timestamp,
+}
+
+impl OperateState {
+    pub(crate) fn report_failure_seen(&mut self, commands: &CommandTable, id: &CommandId) -> Reply {
+        if let Some(record) = commands.get(id)
+            && is_attended(record)
+        {
+            self.unseen.retain(|failure| failure.command != *id);
+        }
+        Reply::Done
+    }
+
+    /// Forgets the failure of a tag's setpoint, because another alarm reports the tag's state.
+    pub(crate) fn forget_failed_setpoint(&mut self, setpoints: &Setpoints, tag: &TagPath) {
+        if let Some(setpoint) = setpoints.get(tag) {
+            self.unseen
+                .retain(|failure| failure.command != setpoint.command_id);
+        }
+    }
+}
+
+impl CommandTable {
+    /// Returns whether a later command has set the tag, which leaves nothing to do.
+    fn is_corrected(&self, setpoints: &Setpoints, record: &TagCommand) -> bool {
+        let latest = setpoints
+            .get(&record.tag)
+            .and_then(|setpoint| self.get(&setpoint.command_id));
+
+        latest.is_some_and(|latest| {
+            latest.revision > record.revision
+                && latest.error.is_none()
+                && !self.is_outstanding(latest)
+        })
+    }
 }
 
 impl Machine {
@@ -77,24 +115,6 @@ impl Machine {
         is_behind || unseen.iter().any(|failure| failure.command == record.id)
     }
 
-    pub(crate) fn report_failure_seen(&mut self, id: &CommandId) -> Reply {
-        if let Some(record) = self.commands.get(id)
-            && is_attended(record)
-        {
-            self.operate.unseen.retain(|failure| failure.command != *id);
-        }
-        Reply::Done
-    }
-
-    /// Forgets the failure of a tag's setpoint, because another alarm reports the tag's state.
-    pub(crate) fn forget_failed_setpoint(&mut self, tag: &TagPath) {
-        if let Some(setpoint) = self.setpoints.get(tag) {
-            self.operate
-                .unseen
-                .retain(|failure| failure.command != setpoint.command_id);
-        }
-    }
-
     /// Announces a stop that was not confirmed, and whose client did not wait for that.
     pub(crate) fn report_failed_stop(
         &mut self,
@@ -124,11 +144,14 @@ impl Machine {
         let Some(record) = self.commands.get(&failure.command).cloned() else {
             return;
         };
-        if !has_failed(&record) || self.has_other_alarm(&record) || self.is_corrected(&record) {
+        if !has_failed(&record)
+            || self.has_other_alarm(&record)
+            || self.commands.is_corrected(&self.setpoints, &record)
+        {
             return;
         }
 
-        if let Some(text) = self.describe_failure(&record) {
+        if let Some(text) = describe_failure(&self.site, &record) {
             self.raise_command_failed(&record.tag, record.tag.as_str(), text, effects);
         }
     }
@@ -144,27 +167,6 @@ impl Machine {
         if let Some(alarm) = kind.try_id(tag.device()) {
             self.raise_event(&alarm, cause, kind.priority(), text, effects);
         }
-    }
-
-    /// Returns `None` if the tag has left the site.
-    fn describe_failure(&self, record: &TagCommand) -> Option<Message> {
-        let (_, spec) = self.site.tag(&record.tag)?;
-        let (_, cause) = record.error.as_ref()?;
-
-        // An edit that cancels a command may have given its number another meaning.
-        if record.kind == CommandKind::Action || record.state() == CommandState::Cancelled {
-            return Some(msg!(command_failed_unseen, record.tag, record.actor, cause));
-        }
-
-        let value = text::tag_value(Some(spec), record.accepted.as_ref()?);
-        let target = text::with_unit(&value, &spec.unit);
-        Some(msg!(
-            setpoint_failed_unseen,
-            record.tag,
-            target,
-            record.actor,
-            cause
-        ))
     }
 
     /// Returns whether a trip or `message-lost` has reported the failure.
@@ -195,20 +197,6 @@ impl Machine {
         })
     }
 
-    /// Returns whether a later command has set the tag, which leaves nothing to do.
-    fn is_corrected(&self, record: &TagCommand) -> bool {
-        let latest = self
-            .setpoints
-            .get(&record.tag)
-            .and_then(|setpoint| self.commands.get(&setpoint.command_id));
-
-        latest.is_some_and(|latest| {
-            latest.revision > record.revision
-                && latest.error.is_none()
-                && !self.commands.is_outstanding(latest)
-        })
-    }
-
     fn starts_run(&self, record: &TagCommand) -> bool {
         let queue = self.run_records.queues.get(record.tag.device());
         let run = queue.and_then(|queue| self.run_record(queue.current?));
@@ -232,4 +220,25 @@ fn is_attended(record: &TagCommand) -> bool {
         return false;
     };
     ended.saturating_since(*sent) <= ATTENDED_FOR
+}
+
+/// Returns `None` if the tag has left the site.
+fn describe_failure(site: &SiteSpec, record: &TagCommand) -> Option<Message> {
+    let (_, spec) = site.tag(&record.tag)?;
+    let (_, cause) = record.error.as_ref()?;
+
+    // An edit that cancels a command may have given its number another meaning.
+    if record.kind == CommandKind::Action || record.state() == CommandState::Cancelled {
+        return Some(msg!(command_failed_unseen, record.tag, record.actor, cause));
+    }
+
+    let value = text::tag_value(Some(spec), record.accepted.as_ref()?);
+    let target = text::with_unit(&value, &spec.unit);
+    Some(msg!(
+        setpoint_failed_unseen,
+        record.tag,
+        target,
+        record.actor,
+        cause
+    ))
 }

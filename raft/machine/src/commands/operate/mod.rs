@@ -25,6 +25,7 @@ pub use select::{Selection, SelectionRequest};
 pub(crate) use stop::stop_action;
 
 use crate::Machine;
+use crate::cluster::time_correction::TimeStep;
 use crate::reply::{Effect, Rejection, Reply};
 use labkeeper_model::site::{SiteSpec, TagSpec};
 use labkeeper_model::{CommandId, Epoch, NodeId, TagPath, Timestamp};
@@ -80,6 +81,21 @@ impl OperateState {
                 .keys()
                 .find(|tag| !needs_selection(site, tag))
         })
+    }
+
+    pub(crate) fn correct_times(&mut self, step: TimeStep) {
+        for failure in &mut self.unseen {
+            step.adjust_timer(&mut failure.due);
+        }
+        for ramp in self.ramps.values_mut() {
+            step.adjust_timers(ramp.start.iter_mut().map(|(_, time)| time));
+            step.adjust_date(&mut ramp.since);
+        }
+        step.adjust_timers(
+            self.selections
+                .values_mut()
+                .map(|selection| &mut selection.until),
+        );
     }
 }
 

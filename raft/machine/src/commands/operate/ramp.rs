@@ -23,6 +23,8 @@
 use crate::Machine;
 use crate::audit::AuditEvent;
 use crate::cluster::feature_level::FeatureLevel;
+use crate::commands::CommandTable;
+use crate::commands::operate::OperateState;
 use crate::ownership::reconcile::is_storable;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{CommandKind, Setpoint, TagCommand};
@@ -144,6 +146,43 @@ impl Ramp {
 
     fn belongs_to(&self, record: &TagCommand) -> bool {
         self.command == record.id && self.revision == record.revision
+    }
+}
+
+impl OperateState {
+    /// Updates a command's ramp after the command has changed its state.
+    pub(crate) fn sync_ramp_with_command(
+        &mut self,
+        commands: &CommandTable,
+        id: &CommandId,
+        now: Timestamp,
+    ) {
+        let Some(record) = commands
+            .get(id)
+            .filter(|record| record.kind == CommandKind::Setpoint)
+        else {
+            return;
+        };
+        let Some(ramp) = self
+            .ramps
+            .get_mut(&record.tag)
+            .filter(|ramp| ramp.belongs_to(record))
+        else {
+            return;
+        };
+
+        match record.state() {
+            CommandState::Committed | CommandState::Dispatched => {}
+            // A failed verification also follows the write of the target, so no step is left.
+            CommandState::Written | CommandState::Verified | CommandState::VerifyFailed => {
+                if ramp.state != RampState::Done {
+                    ramp.state = RampState::Done;
+                    ramp.since = now;
+                    ramp.position = None;
+                }
+            }
+            _ => drop(self.ramps.remove(&record.tag)),
+        }
     }
 }
 
@@ -579,38 +618,6 @@ impl Machine {
             },
         );
         effects.push(Effect::TagChanged { tag: tag.clone() });
-    }
-
-    /// Updates a command's ramp after the command has changed its state.
-    pub(crate) fn sync_ramp_with_command(&mut self, id: &CommandId) {
-        let Some(record) = self
-            .commands
-            .get(id)
-            .filter(|record| record.kind == CommandKind::Setpoint)
-        else {
-            return;
-        };
-        let Some(ramp) = self
-            .operate
-            .ramps
-            .get_mut(&record.tag)
-            .filter(|ramp| ramp.belongs_to(record))
-        else {
-            return;
-        };
-
-        match record.state() {
-            CommandState::Committed | CommandState::Dispatched => {}
-            // A failed verification also follows the write of the target, so no step is left.
-            CommandState::Written | CommandState::Verified | CommandState::VerifyFailed => {
-                if ramp.state != RampState::Done {
-                    ramp.state = RampState::Done;
-                    ramp.since = self.time;
-                    ramp.position = None;
-                }
-            }
-            _ => drop(self.operate.ramps.remove(&record.tag)),
-        }
     }
 }
 

@@ -13,10 +13,13 @@
 //! no timer, because its expiry is checked when it is used. While it is valid, other users'
 //! selections and commands for the tag are rejected, except for the tag's safe value.
 
-use crate::audit::AuditEvent;
+use crate::access::AccessState;
+use crate::audit::{AuditEvent, AuditLog};
 use crate::cluster::feature_level::FeatureLevel;
 use crate::commands::control_lock::CLIENT_LEN_MAX;
+use crate::commands::operate::OperateState;
 use crate::commands::setpoint::is_same_value;
+use crate::context::Context;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{self, ACTOR_LEN_MAX, VALUE_LEN_MAX};
 use crate::{Machine, RequestOrigin};
@@ -53,39 +56,33 @@ pub struct Selection {
     pub countersigned_by: Option<String>,
 }
 
-impl Machine {
+impl Selection {
+    fn is_valid(&self, context: &Context) -> bool {
+        context.time < self.until && self.term == context.term
+    }
+}
+
+impl OperateState {
     /// Returns a tag's selection, if it has a valid one.
-    pub fn selection(&self, tag: &TagPath) -> Option<&Selection> {
-        self.operate
-            .selections
+    fn selection(&self, context: &Context, tag: &TagPath) -> Option<&Selection> {
+        self.selections
             .get(tag)
-            .filter(|selection| self.is_selection_valid(selection))
+            .filter(|selection| selection.is_valid(context))
     }
 
-    fn is_selection_valid(&self, selection: &Selection) -> bool {
-        self.time < selection.until && selection.term == self.term
-    }
-
-    pub(crate) fn select(
+    /// Stores a validated selection, unless another user or client has selected the tag.
+    fn select(
         &mut self,
+        context: &Context,
         request: SelectionRequest,
         origin: RequestOrigin,
+        (value, duration): (Value, Duration),
+        audit: &mut AuditLog,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
-        check_request(&request, &origin)?;
-
         let SelectionRequest { id, tag, .. } = &request;
         let RequestOrigin { actor, client, .. } = &origin;
-        // A command with this id would count as a retry, so it could never use the selection.
-        if self.commands.get(id).is_some() {
-            return Err(Rejection::new(
-                ErrorCode::CommandIdReused,
-                msg!(command_already_sent, id),
-            ));
-        }
-
-        let (value, duration) = self.validate_selection(&request, &origin)?;
-        if let Some(current) = self.selection(tag) {
+        if let Some(current) = self.selection(context, tag) {
             let is_own = (&current.actor, &current.client) == (actor, client);
             if !is_own {
                 return Err(Rejection::new(
@@ -99,20 +96,23 @@ impl Machine {
             }
         }
 
-        let until = self.time.saturating_add(duration);
+        let until = context.time.saturating_add(duration);
         let detail = msg!(selected, text::value(&value), text::duration(duration));
-        self.write_audit(AuditEvent {
-            actor,
-            action: "select",
-            target: tag.as_str(),
-            detail,
-            reason: "",
-        });
+        audit.write(
+            context,
+            AuditEvent {
+                actor,
+                action: "select",
+                target: tag.as_str(),
+                detail,
+                reason: "",
+            },
+        );
         effects.push(Effect::TagChanged { tag: tag.clone() });
 
         let SelectionRequest { id, tag, .. } = request;
         let RequestOrigin { actor, client, .. } = origin;
-        self.operate.selections.insert(
+        self.selections.insert(
             tag,
             Selection {
                 id,
@@ -120,7 +120,7 @@ impl Machine {
                 actor,
                 client,
                 until,
-                term: self.term,
+                term: context.term,
                 // A countersignature approves one id and value, so a new selection does not inherit
                 // it.
                 countersigned_by: None,
@@ -129,65 +129,23 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    /// Validates a selection like a command. Returns the value converted to the tag's type, and the
-    /// duration of the selection.
-    fn validate_selection(
-        &self,
-        request: &SelectionRequest,
-        origin: &RequestOrigin,
-    ) -> Result<(Value, Duration), Rejection> {
-        let refused = |(code, message)| Rejection::new(code, message);
-        let tag = &request.tag;
-        let (_, spec) = self
-            .site
-            .tag(tag)
-            .ok_or_else(|| refused((ErrorCode::UnknownTag, msg!(unknown_tag, tag))))?;
-        let not_needed = || {
-            refused((
-                ErrorCode::SelectionNotTaken,
-                msg!(selection_not_needed, tag),
-            ))
-        };
-        let duration = spec.select.ok_or_else(not_needed)?;
-
-        let default = || {
-            spec.has_default_value()
-                .then(|| self.default_action_value(tag))
-        };
-        let missing = || refused((ErrorCode::BadRequest, msg!(selection_value_missing, tag)));
-        let requested = request.value.clone().or_else(default).ok_or_else(missing)?;
-
-        let value = self
-            .admit_write((tag, spec), &requested, &origin.actor)
-            .map_err(|(code, message)| match self.holds.get(tag) {
-                // This is the message of version 0.1. Replicas that run 0.1 must write the same
-                // audit entry.
-                Some(hold)
-                    if code == ErrorCode::Held && self.feature_level() < FeatureLevel::Two =>
-                {
-                    refused((code, msg!(tag_held, tag, hold.epoch)))
-                }
-                _ => refused((code, message)),
-            })?;
-
-        Ok((value, duration))
-    }
-
     /// Records a second user's approval of a selection. The id and the value must match, so the
     /// approval cannot apply to a selection that has replaced the one that the user saw.
     pub(crate) fn countersign(
         &mut self,
+        context: &Context,
         request: &SelectionRequest,
         actor: &str,
+        audit: &mut AuditLog,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         let SelectionRequest { id, tag, value } = request;
         let stale_selection =
             || Rejection::new(ErrorCode::StaleSelection, msg!(not_selected, tag, id));
         let (current, (_, spec)) = self
-            .selection(tag)
+            .selection(context, tag)
             .filter(|current| current.id == *id)
-            .zip(self.site.tag(tag))
+            .zip(context.site.tag(tag))
             .ok_or_else(stale_selection)?;
 
         if !spec.two_person {
@@ -213,7 +171,7 @@ impl Machine {
             .clone()
             .or_else(|| {
                 spec.has_default_value()
-                    .then(|| self.default_action_value(tag))
+                    .then(|| spec.default_action_value())
             })
             .ok_or_else(missing)?;
         let agreed = spec.accept(&requested).unwrap_or(requested);
@@ -226,14 +184,17 @@ impl Machine {
                 countersigned_by: Some(actor.to_owned()),
                 ..current.clone()
             };
-            self.operate.selections.insert(tag.clone(), signed);
-            self.write_audit(AuditEvent {
-                actor,
-                action: "select",
-                target: tag.as_str(),
-                detail,
-                reason: "",
-            });
+            self.selections.insert(tag.clone(), signed);
+            audit.write(
+                context,
+                AuditEvent {
+                    actor,
+                    action: "select",
+                    target: tag.as_str(),
+                    detail,
+                    reason: "",
+                },
+            );
             effects.push(Effect::TagChanged { tag: tag.clone() });
         }
 
@@ -243,18 +204,15 @@ impl Machine {
     /// Cancels a selection. Succeeds if there is none with this id, so that a retry is harmless.
     pub(crate) fn deselect(
         &mut self,
+        context: &Context,
         id: &CommandId,
         tag: &TagPath,
         actor: &str,
+        audit: &mut AuditLog,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         text::check_len("the actor", actor, ACTOR_LEN_MAX)?;
-        let Some(current) = self
-            .operate
-            .selections
-            .get(tag)
-            .filter(|current| current.id == *id)
-        else {
+        let Some(current) = self.selections.get(tag).filter(|current| current.id == *id) else {
             return Ok(Reply::Done);
         };
         if current.actor != actor {
@@ -264,14 +222,17 @@ impl Machine {
             ));
         }
 
-        self.operate.selections.remove(tag);
-        self.write_audit(AuditEvent {
-            actor,
-            action: "select",
-            target: tag.as_str(),
-            detail: msg!(deselected),
-            reason: "",
-        });
+        self.selections.remove(tag);
+        audit.write(
+            context,
+            AuditEvent {
+                actor,
+                action: "select",
+                target: tag.as_str(),
+                detail: msg!(deselected),
+                reason: "",
+            },
+        );
         effects.push(Effect::TagChanged { tag: tag.clone() });
         Ok(Reply::Done)
     }
@@ -283,6 +244,8 @@ impl Machine {
     /// Returns the code and message if the command needs a selection and has no matching one.
     pub(crate) fn check_selection(
         &self,
+        context: &Context,
+        access: &AccessState,
         (tag, spec): (&TagPath, &TagSpec),
         id: &CommandId,
         value: &Value,
@@ -294,13 +257,9 @@ impl Machine {
 
         let selection_needed = || (ErrorCode::SelectionNeeded, msg!(selection_needed, tag, id));
         // An invalid selection is looked up too, so that the error can say why it has ended.
-        let current = self
-            .operate
-            .selections
-            .get(tag)
-            .ok_or_else(selection_needed)?;
+        let current = self.selections.get(tag).ok_or_else(selection_needed)?;
 
-        let is_valid = self.is_selection_valid(current);
+        let is_valid = current.is_valid(context);
         if is_valid && current.actor != actor {
             return Err((
                 ErrorCode::SelectionOfOther,
@@ -312,7 +271,7 @@ impl Machine {
         }
         if !is_valid {
             let until = text::time_of_day(current.until);
-            let reason = if current.term == self.term {
+            let reason = if current.term == context.term {
                 msg!(selection_expired, until)
             } else {
                 msg!(leader_changed)
@@ -328,9 +287,9 @@ impl Machine {
         // The actor must be an authenticated user. Otherwise the person who countersigned could
         // send the command under a claimed name, as root, or with a token of the site.
         let user = || {
-            self.access
+            access
                 .credentials
-                .get(&self.caller.credential()?)?
+                .get(&context.caller.credential()?)?
                 .user
                 .as_ref()
         };
@@ -352,10 +311,10 @@ impl Machine {
 
     /// Removes the selection that was made for a command, whether or not the command was accepted.
     pub(crate) fn consume_selection(&mut self, tag: &TagPath, id: &CommandId) {
-        if let Some(current) = self.operate.selections.get(tag)
+        if let Some(current) = self.selections.get(tag)
             && current.id == *id
         {
-            self.operate.selections.remove(tag);
+            self.selections.remove(tag);
         }
     }
 
@@ -363,13 +322,14 @@ impl Machine {
     /// code, if any, and a message; `None` if the tag needs no selection.
     pub(crate) fn describe_selection_rule(
         &self,
+        context: &Context,
         tag: &TagPath,
         spec: &TagSpec,
         actor: &str,
     ) -> Option<(Option<ErrorCode>, Message)> {
         spec.select?;
 
-        if let Some(current) = self.selection(tag)
+        if let Some(current) = self.selection(context, tag)
             && current.actor != actor
         {
             let message = describe_selection(tag, current);
@@ -382,6 +342,85 @@ impl Machine {
             Message::default()
         };
         Some((None, msg!(selection_rule, tag, countersign_clause)))
+    }
+}
+
+impl Machine {
+    /// Returns a tag's selection, if it has a valid one.
+    pub fn selection(&self, tag: &TagPath) -> Option<&Selection> {
+        self.operate.selection(&self.context(), tag)
+    }
+
+    pub(crate) fn select(
+        &mut self,
+        request: SelectionRequest,
+        origin: RequestOrigin,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
+        check_request(&request, &origin)?;
+
+        let id = &request.id;
+        // A command with this id would count as a retry, so it could never use the selection.
+        if self.commands.get(id).is_some() {
+            return Err(Rejection::new(
+                ErrorCode::CommandIdReused,
+                msg!(command_already_sent, id),
+            ));
+        }
+
+        let validated = self.validate_selection(&request, &origin)?;
+        self.operate.select(
+            &self.context(),
+            request,
+            origin,
+            validated,
+            &mut self.audit,
+            effects,
+        )
+    }
+
+    /// Validates a selection like a command. Returns the value converted to the tag's type, and the
+    /// duration of the selection.
+    fn validate_selection(
+        &self,
+        request: &SelectionRequest,
+        origin: &RequestOrigin,
+    ) -> Result<(Value, Duration), Rejection> {
+        let refused = |(code, message)| Rejection::new(code, message);
+        let tag = &request.tag;
+        let (_, spec) = self
+            .site
+            .tag(tag)
+            .ok_or_else(|| refused((ErrorCode::UnknownTag, msg!(unknown_tag, tag))))?;
+        let not_needed = || {
+            refused((
+                ErrorCode::SelectionNotTaken,
+                msg!(selection_not_needed, tag),
+            ))
+        };
+        let duration = spec.select.ok_or_else(not_needed)?;
+
+        let default = || {
+            spec.has_default_value()
+                .then(|| spec.default_action_value())
+        };
+        let missing = || refused((ErrorCode::BadRequest, msg!(selection_value_missing, tag)));
+        let requested = request.value.clone().or_else(default).ok_or_else(missing)?;
+
+        let value = self
+            .admit_write((tag, spec), &requested, &origin.actor)
+            .map_err(|(code, message)| match self.holds.get(tag) {
+                // This is the message of version 0.1. Replicas that run 0.1 must write the same
+                // audit entry.
+                Some(hold)
+                    if code == ErrorCode::Held && self.feature_level() < FeatureLevel::Two =>
+                {
+                    refused((code, msg!(tag_held, tag, hold.epoch)))
+                }
+                _ => refused((code, message)),
+            })?;
+
+        Ok((value, duration))
     }
 }
 
