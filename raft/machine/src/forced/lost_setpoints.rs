@@ -108,7 +108,7 @@ impl Machine {
             };
 
             if self.would_loss_pause_runs(&tag) {
-                self.mark_lost_in_runs(&tag);
+                self.outages.mark_lost_in_runs(&tag);
             }
         }
     }

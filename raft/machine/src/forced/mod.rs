@@ -141,6 +141,6 @@ impl Machine {
         }
 
         self.abandon_restores(tag, code, cause);
-        self.mark_forced_in_runs(tag);
+        self.outages.mark_forced_in_runs(tag);
     }
 }

@@ -13,12 +13,47 @@
 //! would keep it from setting the output again, and from failing into its cleanup.
 
 use crate::commands::safe_value::is_safe_value;
-use crate::outage::Work;
+use crate::outage::{Outages, Work};
 use crate::reply::Effect;
 use crate::restores::RestoreRow;
 use crate::runs::running_tag;
 use crate::{FeatureLevel, Machine, TagCommand};
 use labkeeper_model::{CommandId, Name, TagPath, Value, msg};
+
+impl Outages {
+    /// Updates the needed outputs of a run. Each written tag comes with whether its value is safe.
+    fn record_written(&mut self, program: &Name, written: Vec<(TagPath, bool)>) {
+        let Some(sent) = self.programs.get_mut(program) else {
+            return;
+        };
+        for (tag, is_safe) in written {
+            sent.forced.remove(&tag);
+            if is_safe {
+                sent.needed.remove(&tag);
+            } else if sent.commands.contains_key(&tag) {
+                sent.needed.insert(tag);
+            }
+        }
+    }
+
+    pub(crate) fn mark_forced_in_runs(&mut self, tag: &TagPath) {
+        for sent in self.programs.values_mut() {
+            if sent.needed.contains(tag) {
+                sent.forced.insert(tag.clone());
+            }
+        }
+    }
+
+    /// A run also relies on a safe value that it has set, such as a field of zero.
+    pub(super) fn mark_lost_in_runs(&mut self, tag: &TagPath) {
+        for sent in self.programs.values_mut() {
+            if sent.commands.contains_key(tag) {
+                sent.needed.insert(tag.clone());
+                sent.forced.insert(tag.clone());
+            }
+        }
+    }
+}
 
 impl Machine {
     /// Returns an output that was forced after a program's run had set it to another value.
@@ -69,35 +104,7 @@ impl Machine {
             written.push((record.tag.clone(), self.sets_safe_value(record)));
         }
 
-        let Some(sent) = self.outages.programs.get_mut(program) else {
-            return;
-        };
-        for (tag, is_safe) in written {
-            sent.forced.remove(&tag);
-            if is_safe {
-                sent.needed.remove(&tag);
-            } else if sent.commands.contains_key(&tag) {
-                sent.needed.insert(tag);
-            }
-        }
-    }
-
-    pub(crate) fn mark_forced_in_runs(&mut self, tag: &TagPath) {
-        for sent in self.outages.programs.values_mut() {
-            if sent.needed.contains(tag) {
-                sent.forced.insert(tag.clone());
-            }
-        }
-    }
-
-    /// A run also relies on a safe value that it has set, such as a field of zero.
-    pub(super) fn mark_lost_in_runs(&mut self, tag: &TagPath) {
-        for sent in self.outages.programs.values_mut() {
-            if sent.commands.contains_key(tag) {
-                sent.needed.insert(tag.clone());
-                sent.forced.insert(tag.clone());
-            }
-        }
+        self.outages.record_written(program, written);
     }
 
     /// Returns the tags that a program's run has set.
@@ -149,7 +156,9 @@ impl Machine {
 
     /// Returns whether a command is the cleanup of a run that waits only for a forced output.
     pub(crate) fn is_admitted_cleanup(&self, record: &TagCommand) -> bool {
-        let Some(work @ Work::Program(program)) = self.suspended_sender(record) else {
+        let Some(work @ Work::Program(program)) =
+            self.outages.suspended_sender(&self.restores, record)
+        else {
             return false;
         };
         self.suspension(work)

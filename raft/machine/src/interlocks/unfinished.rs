@@ -167,7 +167,7 @@ impl Machine {
             self.interrupt_work_on(&tag, ErrorCode::InterlockTripped, &cause);
         }
         for action in self.actions_undone_by(interlock) {
-            self.mark_forced_in_runs(&action);
+            self.outages.mark_forced_in_runs(&action);
         }
     }
 

@@ -4,6 +4,7 @@
 use super::Work;
 use crate::reply::Effect;
 use crate::{CommandKind, Machine, RequestOrigin, TagCommand};
+use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{CommandId, CommandState, ErrorCode, Name, TagPath, Value, msg};
 use std::sync::Arc;
 
@@ -38,29 +39,11 @@ impl Machine {
                 .is_some_and(|due| due > 0.0)
         };
 
-        self.actions_of(actor)
+        actions_of(&self.site, actor)
             .iter()
-            .filter_map(|action| self.due_tag(action))
+            .filter_map(|action| due_tag(&self.site, action))
             .filter(is_running)
             .collect()
-    }
-
-    pub(super) fn actions_of(&self, actor: &Name) -> Vec<TagPath> {
-        let Some(device) = self.site.devices.get(actor) else {
-            return Vec::new();
-        };
-
-        let actions = device.tags.iter().filter(|(_, spec)| spec.action.is_some());
-        actions
-            .map(|(name, _)| TagPath::new(&device.segment, actor, name))
-            .collect()
-    }
-
-    /// Returns the tag with the due time, if an action is a timer.
-    fn due_tag(&self, action: &TagPath) -> Option<TagPath> {
-        TagPath::parse(&format!("{action}_due"))
-            .ok()
-            .filter(|due| self.site.tag(due).is_some())
     }
 
     fn is_in_mailbox(&self, record: &TagCommand) -> bool {
@@ -80,8 +63,7 @@ impl Machine {
             .ok()
             .and_then(|actor| self.suspension(&Work::Actor(actor)));
         let is_earlier_timer = || {
-            self.due_tag(&record.tag)
-                .is_some_and(|due| !self.was_set_since_takeover(&due))
+            due_tag(&self.site, &record.tag).is_some_and(|due| !self.was_set_since_takeover(&due))
         };
 
         outage.is_some_and(|outage| {
@@ -138,4 +120,22 @@ impl Machine {
 
         self.outages.work.remove(&Work::Actor(actor.clone()));
     }
+}
+
+pub(super) fn actions_of(site: &SiteSpec, actor: &Name) -> Vec<TagPath> {
+    let Some(device) = site.devices.get(actor) else {
+        return Vec::new();
+    };
+
+    let actions = device.tags.iter().filter(|(_, spec)| spec.action.is_some());
+    actions
+        .map(|(name, _)| TagPath::new(&device.segment, actor, name))
+        .collect()
+}
+
+/// Returns the tag with the due time, if an action is a timer.
+fn due_tag(site: &SiteSpec, action: &TagPath) -> Option<TagPath> {
+    TagPath::parse(&format!("{action}_due"))
+        .ok()
+        .filter(|due| site.tag(due).is_some())
 }

@@ -2,11 +2,29 @@
 //! subjects, and each new subject is announced.
 
 use super::OutageState;
-use crate::alarms::CAUSES_MAX;
+use crate::alarms::{Alarms, CAUSES_MAX};
 use crate::reply::Effect;
 use crate::{FeatureLevel, Machine, text};
 use labkeeper_model::{Message, SystemAlarm, msg};
 use std::collections::BTreeSet;
+
+impl Alarms {
+    /// Lists the causes of an alarm, the new ones first. Returns `None` if they are unchanged.
+    fn name_changed_causes(&self, kind: SystemAlarm, causes: &BTreeSet<String>) -> Option<Message> {
+        let none = BTreeSet::new();
+        let known = match self.records().get(&kind.site_id()) {
+            Some(alarm) if alarm.reported().active.is_some() => &alarm.causes.present,
+            _ => &none,
+        };
+        if known == causes {
+            return None;
+        }
+
+        let ordered = causes.difference(known).chain(causes.intersection(known));
+        let names: Vec<&str> = ordered.map(String::as_str).collect();
+        Some(text::short_list(&names))
+    }
+}
 
 impl Machine {
     /// Keeps an alarm active while work is paused.
@@ -21,7 +39,7 @@ impl Machine {
         let kind = SystemAlarm::Outage;
         let text = if self.feature_level < FeatureLevel::Five || paused.is_empty() {
             msg!(work_paused)
-        } else if let Some(names) = self.name_changed_causes(kind, &paused) {
+        } else if let Some(names) = self.alarms.name_changed_causes(kind, &paused) {
             msg!(named_work_paused, names)
         } else {
             return;
@@ -47,27 +65,11 @@ impl Machine {
         let kind = SystemAlarm::OutageHolds;
         let text = if self.feature_level < FeatureLevel::Five || held.is_empty() {
             msg!(setpoints_held_after_outage)
-        } else if let Some(names) = self.name_changed_causes(kind, &held) {
+        } else if let Some(names) = self.alarms.name_changed_causes(kind, &held) {
             msg!(named_setpoints_held, names)
         } else {
             return;
         };
         self.set_alarm_causes(&kind.site_id(), held, kind.priority(), text, effects);
-    }
-
-    /// Lists the causes of an alarm, the new ones first. Returns `None` if they are unchanged.
-    fn name_changed_causes(&self, kind: SystemAlarm, causes: &BTreeSet<String>) -> Option<Message> {
-        let none = BTreeSet::new();
-        let known = match self.alarms.records().get(&kind.site_id()) {
-            Some(alarm) if alarm.reported().active.is_some() => &alarm.causes.present,
-            _ => &none,
-        };
-        if known == causes {
-            return None;
-        }
-
-        let ordered = causes.difference(known).chain(causes.intersection(known));
-        let names: Vec<&str> = ordered.map(String::as_str).collect();
-        Some(text::short_list(&names))
     }
 }

@@ -3,13 +3,32 @@
 //! committed.
 
 use super::Work;
+use crate::alarms::Alarms;
 use crate::commands::safe_value::sets_safe_value;
-use crate::runs::running_tag;
+use crate::runs::{Runs, running_tag};
+use crate::state::Setpoints;
 use crate::{CommandKind, Machine, TagCommand};
-use labkeeper_model::{CommandState, Name, TagPath, Value};
+use labkeeper_alarm::Alarm;
+use labkeeper_model::site::SiteSpec;
+use labkeeper_model::{AlarmId, CommandState, Name, TagPath, Value};
 
 /// The key with which the Python package marks a step in a `finally` block.
 const CLEANUP_KEY: &str = "\"cleanup\":";
+
+impl Alarms {
+    pub(super) fn comm_fault_of(&self, tag: &TagPath) -> Option<&Alarm> {
+        let id = AlarmId::comm_fault(
+            &Name::new(tag.segment()).ok()?,
+            &Name::new(tag.device()).ok()?,
+        );
+        self.records().get(&id).map(|alarm| &**alarm)
+    }
+
+    fn has_comm_fault(&self, tag: &TagPath) -> bool {
+        self.comm_fault_of(tag)
+            .is_some_and(|fault| fault.condition.is_active())
+    }
+}
 
 impl Machine {
     /// Returns whether the sender of a command relies on other values of a faulty device.
@@ -28,7 +47,7 @@ impl Machine {
             return false;
         }
 
-        let is_faulty = self.has_comm_fault(&record.tag)
+        let is_faulty = self.alarms.has_comm_fault(&record.tag)
             && self
                 .site
                 .tag(&record.tag)
@@ -55,7 +74,9 @@ impl Machine {
         };
 
         let is_lost = |tag: &TagPath| {
-            *tag != record.tag && self.has_comm_fault(tag) && self.must_keep_setpoint(tag)
+            *tag != record.tag
+                && self.alarms.has_comm_fault(tag)
+                && must_keep_setpoint(&self.site, &self.setpoints, tag)
         };
         !self.sets_safe_value(record)
             && sent.commands.keys().any(is_lost)
@@ -66,11 +87,15 @@ impl Machine {
     /// returned. A healthy device would have taken it during the fault, and it would expire if it
     /// also waited for the check. A ramp waits again after its first step.
     pub(super) fn is_delayed_cleanup(&self, record: &TagCommand) -> bool {
-        let Some(work @ Work::Program(program)) = self.suspended_sender(record) else {
+        let Some(work @ Work::Program(program)) =
+            self.outages.suspended_sender(&self.restores, record)
+        else {
             return false;
         };
-        let Some((fault, (_, committed))) =
-            self.comm_fault_of(&record.tag).zip(record.steps.first())
+        let Some((fault, (_, committed))) = self
+            .alarms
+            .comm_fault_of(&record.tag)
+            .zip(record.steps.first())
         else {
             return false;
         };
@@ -85,7 +110,7 @@ impl Machine {
         let is_ramping =
             record.state() != CommandState::Committed && self.active_ramp(&record.tag).is_some();
 
-        has_returned && is_recent && !is_ramping && self.is_in_finally_block(program, record)
+        has_returned && is_recent && !is_ramping && is_in_finally_block(&self.runs, program, record)
     }
 
     /// Returns the tags of a device whose values work needs. A faulty device has none, because the
@@ -94,10 +119,10 @@ impl Machine {
         let written = self
             .commands_of(work)
             .into_keys()
-            .filter(|tag| self.must_keep_setpoint(tag));
+            .filter(|tag| must_keep_setpoint(&self.site, &self.setpoints, tag));
 
         let tags = written.chain(self.equal_rows_of(work).iter().map(|row| row.tag.clone()));
-        tags.filter(|tag| tag.device() == device.as_str() && !self.has_comm_fault(tag))
+        tags.filter(|tag| tag.device() == device.as_str() && !self.alarms.has_comm_fault(tag))
             .collect()
     }
 
@@ -109,8 +134,8 @@ impl Machine {
 
         let mut tags = self.outages.programs.get(program)?.commands.keys();
         tags.find(|tag| {
-            let is_silent = self.has_comm_fault(tag) || self.is_owner_silent(tag.segment());
-            is_silent && self.must_keep_setpoint(tag)
+            let is_silent = self.alarms.has_comm_fault(tag) || self.is_owner_silent(tag.segment());
+            is_silent && must_keep_setpoint(&self.site, &self.setpoints, tag)
         })
     }
 
@@ -129,22 +154,6 @@ impl Machine {
         sets_safe_value(&self.site, record)
     }
 
-    fn has_comm_fault(&self, tag: &TagPath) -> bool {
-        self.comm_fault_of(tag)
-            .is_some_and(|fault| fault.condition.is_active())
-    }
-
-    /// A device whose outputs are safe may be switched off on purpose.
-    fn must_keep_setpoint(&self, tag: &TagPath) -> bool {
-        let Some(((_, spec), setpoint)) = self.site.tag(tag).zip(self.setpoints.get(tag)) else {
-            return false;
-        };
-
-        spec.setpoint_alarm
-            && setpoint.state == CommandState::Verified
-            && !spec.is_safe(&setpoint.value)
-    }
-
     /// Returns whether a command follows a stop of its program, or the start of its current
     /// cleanup. An earlier ramp keeps waiting.
     pub(crate) fn is_cleanup(&self, program: &Name, record: &TagCommand) -> bool {
@@ -154,17 +163,28 @@ impl Machine {
             .and_then(|setpoint| self.commands.get(&setpoint.command_id));
 
         stop.is_some_and(|stop| stop.log_index < record.log_index)
-            || self.is_in_finally_block(program, record)
+            || is_in_finally_block(&self.runs, program, record)
     }
+}
 
-    fn is_in_finally_block(&self, program: &Name, record: &TagCommand) -> bool {
-        let Some((run, (_, committed))) = self.runs.get(program).zip(record.steps.first()) else {
-            return false;
-        };
+fn is_in_finally_block(runs: &Runs, program: &Name, record: &TagCommand) -> bool {
+    let Some((run, (_, committed))) = runs.get(program).zip(record.steps.first()) else {
+        return false;
+    };
 
-        let commands = run.steps.iter().rev().filter(|step| step.kind == "once");
-        commands
-            .take_while(|step| step.replay.contains(CLEANUP_KEY))
-            .any(|step| step.started <= *committed)
-    }
+    let commands = run.steps.iter().rev().filter(|step| step.kind == "once");
+    commands
+        .take_while(|step| step.replay.contains(CLEANUP_KEY))
+        .any(|step| step.started <= *committed)
+}
+
+/// A device whose outputs are safe may be switched off on purpose.
+fn must_keep_setpoint(site: &SiteSpec, setpoints: &Setpoints, tag: &TagPath) -> bool {
+    let Some(((_, spec), setpoint)) = site.tag(tag).zip(setpoints.get(tag)) else {
+        return false;
+    };
+
+    spec.setpoint_alarm
+        && setpoint.state == CommandState::Verified
+        && !spec.is_safe(&setpoint.value)
 }

@@ -26,10 +26,10 @@ pub use work::{ProgramCommands, Work};
 
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::reply::{Effect, Reply};
-use crate::runs::running_tag;
+use crate::runs::{Runs, running_tag};
 use crate::text::{MESSAGE_LEN_MAX, duration};
 use crate::{CommandKind, FeatureLevel, Machine, RampState, TagCommand};
-use labkeeper_alarm::{Ack, Alarm};
+use labkeeper_alarm::Ack;
 use labkeeper_model::{
     AlarmId, CommandState, LogIndex, Message, Name, SystemAlarm, TagPath, Timestamp, msg,
 };
@@ -98,29 +98,138 @@ impl OutageCheck {
     pub const REQUEST: LogIndex = 0;
 }
 
-impl Machine {
+impl Outages {
     /// Returns the work that is being checked or is paused.
-    pub fn suspended_work(&self) -> impl Iterator<Item = (&Work, &Outage)> {
-        self.outages
-            .work
+    pub(crate) fn suspended_work(&self) -> impl Iterator<Item = (&Work, &Outage)> {
+        self.work
             .iter()
             .filter(|(_, outage)| !matches!(outage.state, OutageState::Continued(_)))
     }
 
     /// Returns the outage for which work is suspended.
-    pub fn suspension(&self, work: &Work) -> Option<&Outage> {
-        self.outages
-            .work
+    pub(crate) fn suspension(&self, work: &Work) -> Option<&Outage> {
+        self.work
             .get(work)
             .filter(|outage| !matches!(outage.state, OutageState::Continued(_)))
     }
 
     /// Returns whether work waits for a user.
-    pub fn is_paused_by_outage(&self, work: &Work) -> bool {
-        self.outages
-            .work
+    pub(crate) fn is_paused(&self, work: &Work) -> bool {
+        self.work
             .get(work)
             .is_some_and(|outage| matches!(outage.state, OutageState::Paused(_)))
+    }
+
+    /// Starts the check of work that has this id and start time, as requested by the log entry
+    /// `index`. Returns when its outage began.
+    fn begin_check(
+        &mut self,
+        work: &Work,
+        (id, started): (String, Timestamp),
+        since: Timestamp,
+        follows_restart: bool,
+        index: LogIndex,
+    ) -> Timestamp {
+        // An outage lasts until a check has passed, however often the owner changes.
+        let since = self
+            .suspension(work)
+            .map_or(since, |earlier| earlier.since.min(since))
+            .max(started);
+        let follows_restart = follows_restart
+            || self
+                .work
+                .get(work)
+                .is_some_and(|earlier| earlier.follows_restart);
+        let waits_stopped = self
+            .suspension(work)
+            .map_or(since, |earlier| earlier.waits_stopped);
+
+        self.work.insert(
+            work.clone(),
+            Outage {
+                id,
+                since,
+                waits_stopped,
+                index,
+                follows_restart,
+                admits_cleanup: false,
+                lasted: Duration::ZERO,
+                state: OutageState::Checking,
+            },
+        );
+        since
+    }
+
+    /// Ends the check that the log entry `index` has requested, and returns the length of the
+    /// outage. Returns `None` if a newer outage or a user has made the check obsolete.
+    fn end_check(&mut self, work: &Work, index: LogIndex, now: Timestamp) -> Option<Duration> {
+        let outage = self
+            .work
+            .get_mut(work)
+            .filter(|outage| outage.index == index && outage.state == OutageState::Checking)?;
+
+        let length = now.saturating_since(outage.since);
+        outage.state = OutageState::Continued(length);
+        Some(length)
+    }
+
+    /// Lets work continue because of a user's decision.
+    fn release(&mut self, work: &Work) {
+        if let Some(outage) = self.work.get_mut(work) {
+            // The user has seen the lab, so a later correction of the time changes nothing.
+            outage.state = OutageState::Continued(Duration::ZERO);
+            outage.follows_restart = false;
+        }
+    }
+
+    /// Follows a correction of the site time. Returns the work whose outage has turned out to be
+    /// longer, with the new length.
+    fn correct_times(&mut self, from: Timestamp, to: Timestamp) -> Vec<(Work, Duration)> {
+        let mut lengths = Vec::new();
+        let shift_ns = to.0.saturating_sub(from.0);
+        for (work, outage) in &mut self.work {
+            outage.waits_stopped.0 = outage.waits_stopped.0.saturating_add(shift_ns);
+
+            if to < from || !outage.follows_restart {
+                // The start moves with the time, so the outage keeps its length.
+                outage.since.0 = outage.since.0.saturating_add(shift_ns);
+            } else if let OutageState::Continued(length) = &mut outage.state {
+                outage.waits_stopped = to;
+                *length = length.saturating_add(to.saturating_since(from));
+                lengths.push((work.clone(), *length));
+            } else if !outage.lasted.is_zero() {
+                outage.lasted = outage.lasted.saturating_add(to.saturating_since(from));
+            } else {
+                lengths.push((work.clone(), to.saturating_since(outage.since)));
+            }
+        }
+
+        lengths
+    }
+
+    /// Forgets the commands of the runs that have ended.
+    fn drop_ended_runs(&mut self, runs: &Runs) {
+        self.programs.retain(|device, sent| {
+            runs.get(device)
+                .is_some_and(|run| run.id == sent.run && run.end.is_none())
+        });
+    }
+}
+
+impl Machine {
+    /// Returns the work that is being checked or is paused.
+    pub fn suspended_work(&self) -> impl Iterator<Item = (&Work, &Outage)> {
+        self.outages.suspended_work()
+    }
+
+    /// Returns the outage for which work is suspended.
+    pub fn suspension(&self, work: &Work) -> Option<&Outage> {
+        self.outages.suspension(work)
+    }
+
+    /// Returns whether work waits for a user.
+    pub fn is_paused_by_outage(&self, work: &Work) -> bool {
+        self.outages.is_paused(work)
     }
 
     /// Returns whether a command must not be written now. A stop, an action that has started, and a
@@ -159,7 +268,11 @@ impl Machine {
     /// Returns whether a command's work must wait. The owner also checks this when it retries an
     /// action that it has not sent yet.
     pub fn is_sender_waiting(&self, record: &TagCommand) -> bool {
-        let must_wait = self.suspended_sender(record).is_some() || self.awaits_end_of_fault(record);
+        let must_wait = self
+            .outages
+            .suspended_sender(&self.restores, record)
+            .is_some()
+            || self.awaits_end_of_fault(record);
 
         must_wait
             && !self.is_delayed_cleanup(record)
@@ -275,42 +388,16 @@ impl Machine {
         follows_restart: bool,
         effects: &mut Vec<Effect>,
     ) {
-        let Some((id, started)) = self.identify_work(&work) else {
+        let Some(identity) = self.identify_work(&work) else {
             return;
         };
         if self.is_paused_by_outage(&work) {
             return;
         }
 
-        // An outage lasts until a check has passed, however often the owner changes.
         let since = self
-            .suspension(&work)
-            .map_or(since, |earlier| earlier.since.min(since))
-            .max(started);
-        let follows_restart = follows_restart
-            || self
-                .outages
-                .work
-                .get(&work)
-                .is_some_and(|earlier| earlier.follows_restart);
-        let waits_stopped = self
-            .suspension(&work)
-            .map_or(since, |earlier| earlier.waits_stopped);
-
-        self.outages.work.insert(
-            work.clone(),
-            Outage {
-                id,
-                since,
-                waits_stopped,
-                index: self.applied,
-                follows_restart,
-                admits_cleanup: false,
-                lasted: Duration::ZERO,
-                state: OutageState::Checking,
-            },
-        );
-
+            .outages
+            .begin_check(&work, identity, since, follows_restart, self.applied);
         self.pause_if_too_long(&work, self.time.saturating_since(since), effects);
     }
 
@@ -360,17 +447,10 @@ impl Machine {
             return Reply::Done;
         }
 
-        let current = self
-            .outages
-            .work
-            .get_mut(&work)
-            .filter(|outage| outage.index == index && outage.state == OutageState::Checking);
-        let Some(outage) = current else {
+        let Some(length) = self.outages.end_check(&work, index, self.time) else {
             return Reply::Done;
         };
 
-        let length = self.time.saturating_since(outage.since);
-        outage.state = OutageState::Continued(length);
         if problem.is_empty() {
             self.pause_if_too_long(&work, length, effects);
         } else {
@@ -397,36 +477,9 @@ impl Machine {
             }
         }
 
-        let mut lengths = Vec::new();
-        let shift_ns = to.0.saturating_sub(from.0);
-        for (work, outage) in &mut self.outages.work {
-            outage.waits_stopped.0 = outage.waits_stopped.0.saturating_add(shift_ns);
-
-            if to < from || !outage.follows_restart {
-                // The start moves with the time, so the outage keeps its length.
-                outage.since.0 = outage.since.0.saturating_add(shift_ns);
-            } else if let OutageState::Continued(length) = &mut outage.state {
-                outage.waits_stopped = to;
-                *length = length.saturating_add(to.saturating_since(from));
-                lengths.push((work.clone(), *length));
-            } else if !outage.lasted.is_zero() {
-                outage.lasted = outage.lasted.saturating_add(to.saturating_since(from));
-            } else {
-                lengths.push((work.clone(), to.saturating_since(outage.since)));
-            }
-        }
-
-        for (work, length) in lengths {
+        for (work, length) in self.outages.correct_times(from, to) {
             self.pause_if_too_long(&work, length, effects);
         }
-    }
-
-    fn comm_fault_of(&self, tag: &TagPath) -> Option<&Alarm> {
-        let id = AlarmId::comm_fault(
-            &Name::new(tag.segment()).ok()?,
-            &Name::new(tag.device()).ok()?,
-        );
-        self.alarms.records().get(&id).map(|alarm| &**alarm)
     }
 
     fn has_lease_at(&self, segment: &str, time: Timestamp) -> bool {
@@ -513,11 +566,7 @@ impl Machine {
     pub(crate) fn update_outages(&mut self, effects: &mut Vec<Effect>) {
         self.update_outage_hold_alarm(effects);
 
-        let runs = &self.runs;
-        self.outages.programs.retain(|device, sent| {
-            runs.get(device)
-                .is_some_and(|run| run.id == sent.run && run.end.is_none())
-        });
+        self.outages.drop_ended_runs(&self.runs);
 
         if self.outages.work.is_empty() {
             return;

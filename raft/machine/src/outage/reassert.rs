@@ -41,7 +41,7 @@ impl Machine {
     /// Returns whether the policy `reassert` must wait for a user, because the device is returning
     /// from a long fault.
     pub fn has_fault_outdated_reassert(&self, tag: &TagPath) -> bool {
-        self.comm_fault_of(tag).is_some_and(|fault| {
+        self.alarms.comm_fault_of(tag).is_some_and(|fault| {
             let is_current = fault.condition.is_active()
                 || self.time.saturating_since(fault.since) < RECONCILED_WITHIN;
             fault.occurrence > 0 && is_current && self.is_too_late_to_reassert(tag, fault.raised)

@@ -1,6 +1,6 @@
 //! Executes a user's decision about suspended work: resume it, or end it.
 
-use super::{OutageState, Work};
+use super::Work;
 use crate::audit::AuditEvent;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::runs::running_tag;
@@ -109,19 +109,11 @@ impl Machine {
             .map(|record| record.tag.clone())
             .collect();
         for resumed in tags.iter().cloned().map(Work::Ramp).chain([work.clone()]) {
-            self.release_work(&resumed);
+            self.outages.release(&resumed);
         }
 
         effects.extend(tags.into_iter().map(|tag| Effect::TagChanged { tag }));
         Ok(())
-    }
-
-    fn release_work(&mut self, work: &Work) {
-        if let Some(outage) = self.outages.work.get_mut(work) {
-            // The user has seen the lab, so a later correction of the time changes nothing.
-            outage.state = OutageState::Continued(Duration::ZERO);
-            outage.follows_restart = false;
-        }
     }
 
     /// Refuses a resume that would fail at a write hold or an interlock, or that would pass another
@@ -202,7 +194,7 @@ impl Machine {
         self.cancel_single_writes(work, &origin.actor, effects);
         for record in self.unwritten_commands_of(work) {
             if cleanup.contains(&record.id) {
-                self.release_work(&Work::Ramp(record.tag.clone()));
+                self.outages.release(&Work::Ramp(record.tag.clone()));
                 effects.push(Effect::TagChanged {
                     tag: record.tag.clone(),
                 });

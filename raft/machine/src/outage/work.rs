@@ -1,8 +1,10 @@
 //! Gives ramps, restores, runs and actors one interface: whether they are in progress, which tags
 //! they use, and which commands they have sent.
 
+use super::Outages;
+use super::actor::actions_of;
 use crate::access::PROGRAM_PREFIX;
-use crate::restores::RestoreRow;
+use crate::restores::{RestoreRow, Restores, find_restore};
 use crate::run_records::RunOp;
 use crate::runs::running_tag;
 use crate::{ClientRequest, CommandKind, FeatureLevel, Machine, Operation, RampState, TagCommand};
@@ -69,6 +71,59 @@ pub struct ProgramCommands {
     pub needed: BTreeSet<TagPath>,
     /// The needed tags that have been forced since.
     pub forced: BTreeSet<TagPath>,
+}
+
+impl Outages {
+    /// Returns the suspended restore or program that has sent a command.
+    pub(crate) fn suspended_sender(
+        &self,
+        restores: &Restores,
+        record: &TagCommand,
+    ) -> Option<&Work> {
+        // Ramps are ordered last.
+        let mut senders = self
+            .suspended_work()
+            .map(|(work, _)| work)
+            .take_while(|work| !matches!(work, Work::Ramp(_)));
+        senders.find(|work| self.has_sent(restores, work, record))
+    }
+
+    fn has_sent(&self, restores: &Restores, work: &Work, record: &TagCommand) -> bool {
+        match work {
+            Work::Program(device) => self
+                .programs
+                .get(device)
+                .is_some_and(|sent| sent.commands.get(&record.tag) == Some(&record.id)),
+            Work::Restore(id) => find_restore(restores, id).is_some_and(|restore| {
+                let row = restore
+                    .request
+                    .rows
+                    .iter()
+                    .position(|row| row.tag == record.tag);
+                row.is_some_and(|row| restore.request.command_id(row) == record.id)
+            }),
+            Work::Actor(_) | Work::Ramp(_) => false,
+        }
+    }
+
+    /// Records the command or restore `id` as part of a run. The command has written the tag
+    /// `written`, and the restore relies on the tags `restored`.
+    fn record_sent(
+        &mut self,
+        (device, run): (&Name, &str),
+        id: CommandId,
+        written: Option<&TagPath>,
+        restored: Vec<TagPath>,
+    ) {
+        let sent = self.programs.entry(device.clone()).or_default();
+        run.clone_into(&mut sent.run);
+        if let Some(tag) = written {
+            sent.commands.insert(tag.clone(), id);
+        }
+        for tag in restored {
+            sent.commands.entry(tag).or_insert(id);
+        }
+    }
 }
 
 impl Machine {
@@ -195,7 +250,7 @@ impl Machine {
                 .flat_map(|restore| &restore.request.rows)
                 .map(|row| row.tag.clone())
                 .collect(),
-            Work::Actor(device) => self.actions_of(device),
+            Work::Actor(device) => actions_of(&self.site, device),
             Work::Ramp(tag) => vec![tag.clone()],
         }
     }
@@ -223,16 +278,6 @@ impl Machine {
             .collect()
     }
 
-    /// Returns the suspended restore or program that has sent a command.
-    pub(crate) fn suspended_sender(&self, record: &TagCommand) -> Option<&Work> {
-        // Ramps are ordered last.
-        let mut senders = self
-            .suspended_work()
-            .map(|(work, _)| work)
-            .take_while(|work| !matches!(work, Work::Ramp(_)));
-        senders.find(|work| self.has_sent(work, record))
-    }
-
     /// Returns the restore or program whose values must hold when a command is written. Safe
     /// values, cleanups, and actions that have started under another owner do not depend on them.
     pub fn sender_to_check(&self, record: &TagCommand) -> Option<Work> {
@@ -256,7 +301,7 @@ impl Machine {
 
         programs
             .chain(restores)
-            .find(|work| self.has_sent(work, record))
+            .find(|work| self.outages.has_sent(&self.restores, work, record))
     }
 
     /// Returns the restore or program that has sent a command, except for safe values and cleanups.
@@ -267,31 +312,13 @@ impl Machine {
         (!is_exempt).then_some(sender)
     }
 
-    fn has_sent(&self, work: &Work, record: &TagCommand) -> bool {
-        match work {
-            Work::Program(device) => self
-                .outages
-                .programs
-                .get(device)
-                .is_some_and(|sent| sent.commands.get(&record.tag) == Some(&record.id)),
-            Work::Restore(id) => self.find_restore(id).is_some_and(|restore| {
-                let row = restore
-                    .request
-                    .rows
-                    .iter()
-                    .position(|row| row.tag == record.tag);
-                row.is_some_and(|row| restore.request.command_id(row) == record.id)
-            }),
-            Work::Actor(_) | Work::Ramp(_) => false,
-        }
-    }
-
     /// Returns the suspended restore or program of which a ramp is a part.
     pub fn suspended_parent(&self, work: &Work) -> Option<&Work> {
         let Work::Ramp(tag) = work else { return None };
 
         let id = self.outstanding_setpoint_command(tag)?;
-        self.suspended_sender(self.commands.get(&id)?)
+        self.outages
+            .suspended_sender(&self.restores, self.commands.get(&id)?)
     }
 
     /// Returns whether a program's process has received a stop that was requested after the log
@@ -374,14 +401,9 @@ impl Machine {
             return;
         };
 
-        let sent = self.outages.programs.entry(device.clone()).or_default();
-        sent.run.clone_from(&run.id);
-        if let Some(record) = record {
-            sent.commands.insert(record.tag.clone(), id);
-        }
-        for tag in restored {
-            sent.commands.entry(tag).or_insert(id);
-        }
+        let written = record.map(|record| &record.tag);
+        self.outages
+            .record_sent((&device, &run.id), id, written, restored);
 
         self.record_needed_values(&device, id, equal_rows);
         self.record_output_values(&device, id, equal_rows);

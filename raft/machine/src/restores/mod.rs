@@ -180,9 +180,7 @@ impl Machine {
     }
 
     pub fn find_restore(&self, id: &CommandId) -> Option<&Arc<Restore>> {
-        self.restores
-            .iter()
-            .find(|restore| restore.request.id == *id)
+        find_restore(&self.restores, id)
     }
 
     pub(crate) fn start_restore(
@@ -351,4 +349,8 @@ impl Machine {
             reason,
         });
     }
+}
+
+pub(crate) fn find_restore<'a>(restores: &'a Restores, id: &CommandId) -> Option<&'a Arc<Restore>> {
+    restores.iter().find(|restore| restore.request.id == *id)
 }
