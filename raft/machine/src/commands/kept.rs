@@ -10,7 +10,7 @@ use crate::commands::lifecycle::is_set_by;
 use crate::reply::Effect;
 use crate::runs::is_program;
 use crate::{FeatureLevel, Machine, TagCommand};
-use labkeeper_model::site::TagSpec;
+use labkeeper_model::site::{SiteSpec, TagSpec};
 use labkeeper_model::{CommandState, Name, TagPath, Value};
 use std::sync::Arc;
 
@@ -26,26 +26,10 @@ pub(crate) const fn is_undelivered(state: CommandState) -> bool {
 }
 
 impl Machine {
-    fn kept_spec(&self, tag: &TagPath) -> Option<&TagSpec> {
-        let (device, spec) = self
-            .site
-            .tag(tag)
-            .filter(|(device, _)| device.python.is_some())?;
-        let is_control_tag = device.has_program_tags() && CONTROL_TAGS.contains(&tag.tag());
-        if self.feature_level() < FeatureLevel::Four
-            || is_control_tag
-            || !is_program(&self.site, &Name::new(tag.device()).ok()?)
-        {
-            return None;
-        }
-
-        Some(spec)
-    }
-
     /// Returns the value that a kept tag has now. Returns `None` if it has its default, or if it is
     /// another kind of tag.
     pub(crate) fn kept_value(&self, tag: &TagPath) -> Option<Value> {
-        let spec = self.kept_spec(tag)?;
+        let spec = kept_spec(&self.site, self.feature_level, tag)?;
         let setpoint = self.setpoints.get(tag)?;
 
         // The safe value has replaced the setpoint, so an undo must not bring that setpoint back.
@@ -68,7 +52,7 @@ impl Machine {
     /// Makes the safe value that an interlock has written the previous value of a waiting setpoint.
     /// Its expiry must not undo the trip.
     pub(crate) fn keep_safe_value(&mut self, tag: &TagPath, safe: &Value) {
-        let is_waiting = self.kept_spec(tag).is_some()
+        let is_waiting = kept_spec(&self.site, self.feature_level, tag).is_some()
             && self
                 .setpoints
                 .get(tag)
@@ -113,4 +97,19 @@ impl Machine {
             });
         }
     }
+}
+
+fn kept_spec<'a>(site: &'a SiteSpec, level: FeatureLevel, tag: &TagPath) -> Option<&'a TagSpec> {
+    let (device, spec) = site
+        .tag(tag)
+        .filter(|(device, _)| device.python.is_some())?;
+    let is_control_tag = device.has_program_tags() && CONTROL_TAGS.contains(&tag.tag());
+    if level < FeatureLevel::Four
+        || is_control_tag
+        || !is_program(site, &Name::new(tag.device()).ok()?)
+    {
+        return None;
+    }
+
+    Some(spec)
 }

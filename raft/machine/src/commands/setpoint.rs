@@ -16,8 +16,8 @@
 //! reports on it.
 
 use super::submission::{
-    CommandRefusal, Submission, check_deadline, check_id, check_text_lengths, configured_tag,
-    rejected,
+    CommandRefusal, Submission, check_deadline, check_id, check_text_lengths, command_reply,
+    configured_tag, rejected,
 };
 use crate::context::Context;
 use crate::invariant::Invariant;
@@ -25,6 +25,7 @@ use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{CommandKind, Setpoint, TagCommand};
 use crate::text::{self, MESSAGE_LEN_MAX};
 use crate::{FeatureLevel, Machine, RequestOrigin, SetpointRequest};
+use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{
     CommandState, ErrorCode, Message, Revision, TagPath, Timestamp, Value, joined, msg,
 };
@@ -59,7 +60,7 @@ impl Machine {
             Ok(accepted) => self.commit_setpoint(request, origin, accepted, effects),
             Err(refusal) => self.refuse_setpoint(request, origin, refusal, effects),
         };
-        Ok(self.command_reply(record, refusal))
+        Ok(command_reply(self.feature_level, record, refusal))
     }
 
     /// Validates a request, and returns the value converted to the tag's type.
@@ -157,7 +158,7 @@ impl Machine {
             .run_records
             .describe_program_setpoint(&self.context(), &request, previous_value, &accepted)
             .unwrap_or_else(|| {
-                self.describe_setpoint_change(&request.tag, previous.as_deref(), &accepted)
+                describe_setpoint_change(&self.site, &request.tag, previous.as_deref(), &accepted)
                     .into()
             });
 
@@ -208,25 +209,6 @@ impl Machine {
         let record = self.commands.store_new(record, effects);
         self.audit.write_command(&context, &record, None, detail);
         record
-    }
-
-    fn describe_setpoint_change(
-        &self,
-        tag: &TagPath,
-        previous: Option<&Setpoint>,
-        accepted: &Value,
-    ) -> String {
-        let spec = self.site.tag(tag).map(|(_, spec)| spec);
-        let unit = spec.map_or("", |spec| spec.unit.as_str());
-        let before = match previous {
-            Some(previous) => text::tag_value(spec, &previous.value),
-            None => "unset".to_owned(),
-        };
-
-        text::with_unit(
-            &format!("{before} -> {}", text::tag_value(spec, accepted)),
-            unit,
-        )
     }
 }
 
@@ -298,4 +280,23 @@ pub(crate) fn is_same_value(a: &Value, b: &Value) -> bool {
         (Value::F64(a), Value::F64(b)) => a.to_bits() == b.to_bits() || (a.is_nan() && b.is_nan()),
         _ => a == b,
     }
+}
+
+fn describe_setpoint_change(
+    site: &SiteSpec,
+    tag: &TagPath,
+    previous: Option<&Setpoint>,
+    accepted: &Value,
+) -> String {
+    let spec = site.tag(tag).map(|(_, spec)| spec);
+    let unit = spec.map_or("", |spec| spec.unit.as_str());
+    let before = match previous {
+        Some(previous) => text::tag_value(spec, &previous.value),
+        None => "unset".to_owned(),
+    };
+
+    text::with_unit(
+        &format!("{before} -> {}", text::tag_value(spec, accepted)),
+        unit,
+    )
 }

@@ -14,7 +14,7 @@ use crate::context::Context;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{ActionCall, CommandKind, TagCommand};
 use crate::text::{self, ACTOR_LEN_MAX, MESSAGE_LEN_MAX, REASON_LEN_MAX, VALUE_LEN_MAX};
-use crate::{FeatureLevel, Machine, RequestOrigin};
+use crate::{FeatureLevel, RequestOrigin};
 use labkeeper_model::site::{SiteSpec, TagSpec};
 use labkeeper_model::{
     CommandId, CommandState, ErrorCode, Message, Revision, TagPath, Timestamp, Value, msg,
@@ -173,25 +173,23 @@ impl CommandTable {
     }
 }
 
-impl Machine {
-    /// Returns the reply for a new command. Below feature level 4 the stored refusal has no id, so
-    /// the reply gets the one that has.
-    pub(super) fn command_reply(
-        &self,
-        mut record: Arc<TagCommand>,
-        refusal: Option<Message>,
-    ) -> Reply {
-        if let Some(message) = refusal
-            && self.feature_level() < FeatureLevel::Four
-        {
-            let error = record.error.as_ref().map(|(code, _)| {
-                (
-                    *code,
-                    text::stored(message, FeatureLevel::Four, MESSAGE_LEN_MAX),
-                )
-            });
-            Arc::make_mut(&mut record).error = error;
-        }
-        Reply::Command(record)
+/// Returns the reply for a new command. Below feature level 4 the stored refusal has no id, so
+/// the reply gets the one that has.
+pub(super) fn command_reply(
+    level: FeatureLevel,
+    mut record: Arc<TagCommand>,
+    refusal: Option<Message>,
+) -> Reply {
+    if let Some(message) = refusal
+        && level < FeatureLevel::Four
+    {
+        let error = record.error.as_ref().map(|(code, _)| {
+            (
+                *code,
+                text::stored(message, FeatureLevel::Four, MESSAGE_LEN_MAX),
+            )
+        });
+        Arc::make_mut(&mut record).error = error;
     }
+    Reply::Command(record)
 }

@@ -2,10 +2,9 @@
 //! and ending a defeat.
 
 use super::report::latch;
-use super::{DEFEAT_MAX, Defeat, InterlockState, InterlockStatus, Verdict};
+use super::{DEFEAT_MAX, Defeat, InterlockState, InterlockStatus, Interlocks, Verdict};
 use crate::Machine;
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
-use crate::interlocks::Interlocks;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{self, ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
 use labkeeper_model::site::SiteSpec;

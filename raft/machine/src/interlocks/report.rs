@@ -1,11 +1,10 @@
 //! Applies owners' reports on interlocks, and updates the interlock states after a configuration
 //! change.
 
-use super::{InterlockState, SwitchOff, Verdict};
+use super::{InterlockState, Interlocks, SwitchOff, Verdict};
 use crate::audit::{AuditEvent, AuditLog, SYSTEM_ACTOR};
 use crate::commands::safe_value::is_safe_action;
 use crate::context::Context;
-use crate::interlocks::Interlocks;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{Drift, ReconcileOutcome};
 use crate::text::{self, MESSAGE_LEN_MAX, truncate};

@@ -9,12 +9,11 @@
 //!        the owner's report, a write of another value, a defeat, or an edit
 //! ```
 
-use super::Verdict;
 use super::report::is_in_segment;
-use crate::commands::operate::stop_action;
+use super::{Interlocks, Verdict};
+use crate::commands::operate::{stop_action, withdraw_setpoint};
 use crate::commands::safe_value::{has_safe_setpoint, is_safe_action, is_safe_value};
 use crate::context::Context;
-use crate::interlocks::Interlocks;
 use crate::reply::Effect;
 use crate::{FeatureLevel, Machine, TagCommand};
 use labkeeper_model::site::{SafeRamp, SiteSpec, Takeover};
@@ -255,7 +254,7 @@ impl Machine {
             let was_interrupted = has_safe_rate && !self.is_forcing_unfinished(&tag);
             let has_command = self.outstanding_setpoint_command(&tag).is_some();
             if was_interrupted && spec.takeover != Takeover::Safe && !has_command {
-                self.withdraw_setpoint(&tag, effects);
+                withdraw_setpoint(&mut self.setpoints, &tag, effects);
             }
         }
     }

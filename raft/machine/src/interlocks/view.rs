@@ -1,8 +1,7 @@
 //! Read-only accessors for interlocks, and the check whether they allow a write to a tag.
 
-use super::{Defeat, InterlockState, Verdict};
+use super::{Defeat, InterlockState, Interlocks, Verdict};
 use crate::context::Context;
-use crate::interlocks::Interlocks;
 use crate::ownership::table::Ownerships;
 use crate::{FeatureLevel, Machine, text};
 use labkeeper_model::site::{InterlockSpec, SiteSpec};

@@ -174,7 +174,7 @@ impl Machine {
         }
 
         let epoch = self.next_epoch(before.epoch);
-        let vacancy = self.vacancy(before, exit);
+        let vacancy = vacancy(self.time, before, exit);
         let after = Ownership {
             owner,
             session,
@@ -250,21 +250,6 @@ impl Machine {
             .fold(Epoch(minutes), |epoch, _| {
                 Epoch(epoch.0.saturating_add(EPOCH_OFFSET))
             })
-    }
-
-    /// Returns how the last owner left: the current owner, or an earlier one if the segment is
-    /// unowned.
-    fn vacancy(&self, before: Ownership, exit: Option<OwnerExit>) -> Option<Vacancy> {
-        let (Some(from), Some(exit)) = (before.owner, exit) else {
-            return before.vacancy;
-        };
-
-        Some(Vacancy {
-            from,
-            cause: exit.cause,
-            last_renewal: exit.last_renewal,
-            since: self.time,
-        })
     }
 
     fn check_grant(&mut self, segment: &str, before: Ownership, after: Ownership) {
@@ -485,4 +470,19 @@ fn grant_event<'a>(
         detail,
         reason: "",
     }
+}
+
+/// Returns how the last owner left: the current owner, or an earlier one if the segment is
+/// unowned.
+fn vacancy(now: Timestamp, before: Ownership, exit: Option<OwnerExit>) -> Option<Vacancy> {
+    let (Some(from), Some(exit)) = (before.owner, exit) else {
+        return before.vacancy;
+    };
+
+    Some(Vacancy {
+        from,
+        cause: exit.cause,
+        last_renewal: exit.last_renewal,
+        since: now,
+    })
 }

@@ -42,7 +42,9 @@ impl Machine {
             }
         }
 
-        self.audit_reconciled(segment, &accepted);
+        if let Some(event) = reconcile_event(&self.setpoints, segment, &accepted) {
+            self.write_audit(event);
+        }
 
         let fallen = self.fallen_outputs(&accepted);
         let is_after_loss = self.takeovers.after_loss(segment, epoch).is_some();
@@ -117,42 +119,6 @@ impl Machine {
 
         effects.push(Effect::TagChanged { tag });
     }
-
-    /// Writes one audit entry for all outcomes, because a segment can have thousands of tags and
-    /// the audit log keeps ten thousand entries. Tags that match are only counted.
-    fn audit_reconciled(&mut self, segment: &str, outcomes: &BTreeMap<TagPath, ReconcileOutcome>) {
-        if outcomes.is_empty() {
-            return;
-        }
-
-        let matching = outcomes
-            .values()
-            .filter(|outcome| **outcome == ReconcileOutcome::Matches)
-            .count();
-        let mut lines = vec![msg!(reconciled, matching, outcomes.len())];
-        for (tag, outcome) in outcomes {
-            if *outcome == ReconcileOutcome::Matches {
-                continue;
-            }
-
-            let desired = self
-                .setpoints
-                .get(tag)
-                .map_or_else(String::new, |setpoint| value(&setpoint.value));
-            let actual = outcome
-                .actual()
-                .map_or_else(|| msg!(no_reading), |actual| value(actual).into());
-            lines.push(msg!(reconciled_tag, tag, outcome.as_str(), actual, desired));
-        }
-
-        self.write_audit(AuditEvent {
-            actor: SYSTEM_ACTOR,
-            action: "reconcile",
-            target: segment,
-            detail: Message::concat(lines),
-            reason: "",
-        });
-    }
 }
 
 /// Returns whether a reading is short enough to be stored.
@@ -177,4 +143,43 @@ fn has_drifted(setpoints: &Setpoints, tag: &TagPath, outcome: &ReconcileOutcome)
         }
         ReconcileOutcome::DrivenSafe { .. } | ReconcileOutcome::Unreadable => true,
     }
+}
+
+/// Returns one audit entry for all outcomes, because a segment can have thousands of tags and
+/// the audit log keeps ten thousand entries. Tags that match are only counted.
+fn reconcile_event<'a>(
+    setpoints: &Setpoints,
+    segment: &'a str,
+    outcomes: &BTreeMap<TagPath, ReconcileOutcome>,
+) -> Option<AuditEvent<'a>> {
+    if outcomes.is_empty() {
+        return None;
+    }
+
+    let matching = outcomes
+        .values()
+        .filter(|outcome| **outcome == ReconcileOutcome::Matches)
+        .count();
+    let mut lines = vec![msg!(reconciled, matching, outcomes.len())];
+    for (tag, outcome) in outcomes {
+        if *outcome == ReconcileOutcome::Matches {
+            continue;
+        }
+
+        let desired = setpoints
+            .get(tag)
+            .map_or_else(String::new, |setpoint| value(&setpoint.value));
+        let actual = outcome
+            .actual()
+            .map_or_else(|| msg!(no_reading), |actual| value(actual).into());
+        lines.push(msg!(reconciled_tag, tag, outcome.as_str(), actual, desired));
+    }
+
+    Some(AuditEvent {
+        actor: SYSTEM_ACTOR,
+        action: "reconcile",
+        target: segment,
+        detail: Message::concat(lines),
+        reason: "",
+    })
 }

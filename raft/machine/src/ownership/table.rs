@@ -1,4 +1,4 @@
-//! The stored ownership of each segment. The parent module decides when it changes.
+//! The stored owner and port host of each segment. The parent module decides when an owner changes.
 
 use crate::FeatureLevel;
 use crate::audit::{AuditEvent, AuditLog, SYSTEM_ACTOR};

@@ -13,8 +13,8 @@ use crate::commands::CommandTable;
 use crate::commands::safe_value::is_safe_action;
 use crate::commands::setpoint::is_same_value;
 use crate::commands::submission::{
-    CommandRefusal, Submission, check_deadline, check_id, check_text_lengths, configured_tag,
-    rejected,
+    CommandRefusal, Submission, check_deadline, check_id, check_text_lengths, command_reply,
+    configured_tag, rejected,
 };
 use crate::context::Context;
 use crate::reply::{Effect, Rejection, Reply};
@@ -98,7 +98,7 @@ impl Machine {
         let requested = request
             .value
             .clone()
-            .unwrap_or_else(|| self.default_action_value(&request.tag));
+            .unwrap_or_else(|| default_action_value(&self.site, &request.tag));
 
         // A retry is recognized before any validation. The action may have been executed, so a
         // refusal now would give the client a false outcome.
@@ -146,7 +146,7 @@ impl Machine {
                 .replace_safe_actions(&self.site, &record.tag);
         }
 
-        Ok(self.command_reply(record, refusal))
+        Ok(command_reply(self.feature_level, record, refusal))
     }
 
     /// Validates a request, and returns the value converted to the tag's type.
@@ -231,13 +231,6 @@ impl Machine {
         Ok(accepted)
     }
 
-    /// Returns the value that an action writes if the request has none.
-    fn default_action_value(&self, tag: &TagPath) -> Value {
-        self.site
-            .tag(tag)
-            .map_or(Value::Bool(true), |(_, spec)| spec.default_action_value())
-    }
-
     /// Ends the outstanding actions of removed tags. An action that was started may have been
     /// executed, so its outcome is unknown.
     pub(crate) fn drop_removed_actions(&mut self, effects: &mut Vec<Effect>) {
@@ -286,4 +279,10 @@ fn new_command(
         call,
         ..submission.into_command(context, outcome)
     }
+}
+
+/// Returns the value that an action writes if the request has none.
+fn default_action_value(site: &SiteSpec, tag: &TagPath) -> Value {
+    site.tag(tag)
+        .map_or(Value::Bool(true), |(_, spec)| spec.default_action_value())
 }

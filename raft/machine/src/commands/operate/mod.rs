@@ -22,7 +22,7 @@ pub use actor::{ActionSender, Assignment};
 pub use failure::UnseenFailure;
 pub use ramp::{Ramp, RampOp, RampProgress, RampState};
 pub use select::{Selection, SelectionRequest};
-pub(crate) use stop::stop_action;
+pub(crate) use stop::{stop_action, withdraw_setpoint};
 
 use crate::Machine;
 use crate::cluster::time_correction::TimeStep;

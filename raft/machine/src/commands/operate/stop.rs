@@ -5,7 +5,7 @@
 use super::{RampOp, RampState};
 use crate::audit::AuditEvent;
 use crate::reply::{Effect, Rejection, Reply};
-use crate::state::{CommandKind, TagCommand};
+use crate::state::{CommandKind, Setpoints, TagCommand};
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::{SafeRamp, SiteSpec, Takeover};
 use labkeeper_model::{CommandState, ErrorCode, Message, TagPath, Value, msg};
@@ -120,7 +120,7 @@ impl Machine {
             .ramp(tag)
             .is_some_and(|ramp| ramp.state == RampState::Stopped);
         if !has_evidence || self.drifts.contains(tag) || is_ramp_stopped {
-            self.withdraw_setpoint(tag, effects);
+            withdraw_setpoint(&mut self.setpoints, tag, effects);
         }
 
         self.end_policy_ramp(tag, effects);
@@ -163,22 +163,6 @@ impl Machine {
             });
         }
         Ok(Reply::Done)
-    }
-
-    /// Marks a setpoint whose command has succeeded as cancelled. No takeover policy writes it
-    /// again.
-    pub(crate) fn withdraw_setpoint(&mut self, tag: &TagPath, effects: &mut Vec<Effect>) {
-        if let Some(setpoint) = self.setpoints.get_mut(tag)
-            && matches!(
-                setpoint.state,
-                CommandState::Written | CommandState::Verified
-            )
-        {
-            let setpoint = Arc::make_mut(setpoint);
-            setpoint.state = CommandState::Cancelled;
-            setpoint.revision = setpoint.revision.next();
-            effects.push(Effect::TagChanged { tag: tag.clone() });
-        }
     }
 
     /// Gives the setpoint a new revision if a new owner may be ramping the tag without a command.
@@ -248,4 +232,24 @@ pub(crate) fn stop_action(
 ) -> Option<TagPath> {
     site.stop_action(setpoint)
         .filter(|_| level >= FeatureLevel::Four)
+}
+
+/// Marks a setpoint whose command has succeeded as cancelled. No takeover policy writes it
+/// again.
+pub(crate) fn withdraw_setpoint(
+    setpoints: &mut Setpoints,
+    tag: &TagPath,
+    effects: &mut Vec<Effect>,
+) {
+    if let Some(setpoint) = setpoints.get_mut(tag)
+        && matches!(
+            setpoint.state,
+            CommandState::Written | CommandState::Verified
+        )
+    {
+        let setpoint = Arc::make_mut(setpoint);
+        setpoint.state = CommandState::Cancelled;
+        setpoint.revision = setpoint.revision.next();
+        effects.push(Effect::TagChanged { tag: tag.clone() });
+    }
 }
