@@ -13,7 +13,7 @@ import test_measure
 from conftest import LONG_LEASE
 from harness import Site, on_free_ports, until
 from ophyd_async.core import SignalW
-from test_core import COMMAND_NOT_FOUND, FROZEN, NOW, TAG, FakeSite, command_status
+from scripted_nodes import COMMAND_NOT_FOUND, FROZEN, NOW, TAG, FakeSite, command_status
 from test_programs import RESISTANCE, TARGET, program, resumed
 
 import labkeeper

@@ -11,7 +11,7 @@ from contextlib import aclosing
 from itertools import pairwise
 
 import pytest
-from test_core import FROZEN, NOW, FakeSite
+from scripted_nodes import FROZEN, NOW, FakeSite
 
 import labkeeper
 import labkeeper.aio

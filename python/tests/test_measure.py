@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 import pytest
 from conftest import LONG_LEASE
 from harness import PROGRAM, Site, http, on_free_ports, until
-from test_core import FROZEN, TAG, FakeSite, command_status
+from scripted_nodes import FROZEN, TAG, FakeSite, command_status
 
 import labkeeper
 import labkeeper.aio

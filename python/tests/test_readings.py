@@ -9,7 +9,7 @@ import numpy as np
 import pandas as pd
 import pint
 import pytest
-from test_core import TAG, history_response
+from scripted_nodes import TAG, history_response
 
 import labkeeper
 from labkeeper._programs._results import decode_result, encode_result

@@ -12,7 +12,7 @@ import sys
 
 import pytest
 from harness import DEADLINE_S, until
-from test_core import FROZEN, NOW, REVOKED, TAG, FakeSite, command_status
+from scripted_nodes import FROZEN, NOW, REVOKED, TAG, FakeSite, command_status
 
 import labkeeper
 import labkeeper.aio
