@@ -13,8 +13,9 @@ import test_measure
 from conftest import LONG_LEASE
 from harness import Site, on_free_ports, until
 from ophyd_async.core import SignalW
+from program_trials import resumed
+from sample_programs import RESISTANCE, TARGET, program
 from scripted_nodes import COMMAND_NOT_FOUND, FROZEN, NOW, TAG, FakeSite, command_status
-from test_programs import RESISTANCE, TARGET, program, resumed
 
 import labkeeper
 import labkeeper.aio

@@ -5,7 +5,8 @@ import enum
 import numpy as np
 import pint
 import pytest
-from test_programs import program, resumed
+from program_trials import resumed
+from sample_programs import program
 
 from labkeeper._formats._json import encode
 from labkeeper._programs._results import decode_result, encode_result

@@ -10,8 +10,8 @@ from time import sleep
 
 import numpy as np
 import pytest
-from test_procedures import BIAS, CURRENT, killed_everywhere, procedure
-from test_programs import resumed, timeline, values
+from program_trials import killed_everywhere, resumed, timeline, values
+from sample_programs import BIAS, CURRENT, procedure
 
 import labkeeper
 from labkeeper._procedures import _checks, _client_results

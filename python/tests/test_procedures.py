@@ -14,8 +14,9 @@ from typing import Any
 
 import pytest
 from harness import ROOT
-from test_programs import HOUR, resumed, stop, timeline, trial, values
-from test_run_outputs import CHECKING, PAUSED, SILENT, is_outage, show_status
+from program_trials import HOUR, killed_everywhere, resumed, stop, timeline, trial, values
+from sample_programs import BIAS, CURRENT, GATE, OUTPUT, SHUTTER, procedure
+from simulated_outage import CHECKING, PAUSED, SILENT, is_outage, show_status
 
 from labkeeper import Rejected
 from labkeeper._inference import _call_stack
@@ -26,16 +27,7 @@ from labkeeper._rpc._wire import Message, enum_name
 from labkeeper.driver._authoring import _program_bench
 from labkeeper.driver._authoring._simulation import SimulatedSite, Simulation
 from labkeeper.driver.bench import ReplayMismatch, run_program
-from labkeeper.program import Failed, Kept, Procedure
-
-GATE, BIAS, OUTPUT = "bench/dac/gate", "bench/smu/voltage", "bench/smu/output"
-CURRENT, SHUTTER = "bench/smu/current", "bench/laser/flash"
-
-
-def procedure(run: Callable[[Any], object], **attributes: object) -> Any:
-    """Returns a class whose cleanup switches the output off."""
-    defaults = {"run": run, "cleanup": lambda self: self.set(OUTPUT, False)}
-    return type("Sweep", (Procedure,), defaults | attributes)
+from labkeeper.program import Failed, Kept
 
 
 def examples() -> dict[str, Any]:
@@ -63,17 +55,6 @@ def pages(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> No
         monkeypatch.setattr(_step_log, "LISTED_STEPS_MAX", 1)
         monkeypatch.setattr(_step_log, "_PAGE_BYTES_MAX", 300)
         monkeypatch.setattr(_program_bench, "_is_kill_point", lambda step: step.kind != "parameter")
-
-
-def killed_everywhere(cls: Any, **scenario: Any) -> list[Any]:
-    """Returns the undisturbed report, and one for each kill point."""
-    undisturbed = trial(cls, **scenario)
-    reports = [undisturbed.run()]
-    same = replace(undisturbed.scenario, writes_before_stop=undisturbed.writes_before_stop or 0)
-    for count in range(1, len(undisturbed.kill_points) + 1):
-        killed = _program_bench._Trial(same, lambda points, count=count: len(points) == count)
-        reports.append(killed.run())
-    return reports
 
 
 def test_examples_of_the_guide_work() -> None:

@@ -3,7 +3,8 @@ no node.
 """
 
 import pytest
-from test_programs import HOUR, TARGET, TEMPERATURE, program, trial
+from program_trials import HOUR, trial
+from sample_programs import TARGET, TEMPERATURE, program
 
 from labkeeper._programs._journal import ProgramLab
 from labkeeper._rpc._wire import pb

@@ -5,7 +5,8 @@ simulated site and clock.
 from unittest.mock import Mock
 
 import pytest
-from test_programs import TARGET, TEMPERATURE, program, timeline, trial
+from program_trials import timeline, trial
+from sample_programs import TARGET, TEMPERATURE, program
 
 from labkeeper import Rejected
 from labkeeper._plans import _presets

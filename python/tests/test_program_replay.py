@@ -12,8 +12,8 @@ from functools import partial
 
 import pytest
 from harness import DEADLINE_S
-from test_programs import (
-    HOUR,
+from program_trials import HOUR, resumed, stop, timeline, trial, values
+from sample_programs import (
     TARGET,
     TEMPERATURE,
     Anneal,
@@ -22,11 +22,6 @@ from test_programs import (
     nested_steps,
     phases,
     program,
-    resumed,
-    stop,
-    timeline,
-    trial,
-    values,
     written_only,
 )
 

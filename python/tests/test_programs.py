@@ -13,7 +13,20 @@ import numpy
 import pandas
 import pytest
 from harness import ROOT
+from program_trials import HOUR, resumed, stop, timeline, trial, values
 from rigging import RIG
+from sample_programs import (
+    RESISTANCE,
+    TARGET,
+    TEMPERATURE,
+    Anneal,
+    counted,
+    counted_from_a_local,
+    nested_steps,
+    phases,
+    program,
+    written_only,
+)
 
 import labkeeper
 from labkeeper._programs._results import decode_error, encode_error, encode_result
@@ -23,69 +36,6 @@ from labkeeper.driver._execution._port import ConfigError
 from labkeeper.driver._site_file import tags as describe_tags
 from labkeeper.driver.bench import Bench, ReplayMismatch, run_program
 from labkeeper.program import Failed, Kept, Program
-
-TARGET, TEMPERATURE, RESISTANCE = (
-    "furnace/oven/target",
-    "furnace/oven/temperature",
-    "hall/dmm/resistance",
-)
-HOUR = 3_600
-
-
-class Anneal(Program):
-    def run(self, lab):
-        try:
-            for t in (200, 400, 600):
-                self.once(f"heat {t}", lab.set, TARGET, t, wait="verified")
-                self.until(TEMPERATURE, lambda x, t=t: abs(x - t) < 2)
-                self.sleep("1d")
-                resistance = self.step(f"R at {t}", lambda: float(lab.measure(RESISTANCE)))
-                self.once(f"log {t}", lab.run, "hall/logger/note", resistance)
-        finally:
-            self.once("off", lab.set, TARGET, 20)
-
-
-def program(run, **attributes):
-    return type("Procedure", (Program,), {"run": run, **attributes})
-
-
-def trial(cls, *kills, **scenario):
-    """Returns a run that is killed at the first kill point that contains each of the texts, in
-    their order.
-    """
-    pending = list(kills)
-
-    def is_killed(points):
-        return bool(
-            pending and all(part in points[-1] for part in pending[0].split("*")) and pending.pop(0)
-        )
-
-    result = _Trial(
-        replace(_Scenario(cls, {}, {}, {}, time_limit=30 * 24 * HOUR), **scenario), is_killed
-    )
-    result.pending = pending
-    return result
-
-
-def resumed(cls, *kills, during_downtime=lambda _: None, **scenario):
-    run = trial(cls, *kills, **scenario)
-    run_process = run._run_process
-    run._run_process = lambda: run_process() or during_downtime(run)
-    report = run.run()
-    assert not run.pending, f"the run has no such kill point among {run.kill_points}"
-    return report
-
-
-def timeline(report):
-    return [(round(write.time), write.value) for write in report.writes]
-
-
-def values(report):
-    return [write.value for write in report.writes]
-
-
-def stop(run):
-    run.site.set_own_tag("running", False)
 
 
 def test_anneal_of_three_days_is_the_same_when_it_is_killed_at_each_step():
@@ -591,57 +541,11 @@ def test_fast_polling_loop_is_journaled_once_a_second():
     )
 
 
-def phases(self, lab):
-    if self.count < 1:
-        self.once("heat", lab.set, TARGET, 400)
-        self.until(TEMPERATURE, lambda x: x == 400)
-        self.sleep("1h")
-        self.count = 1
-    self.sleep("2h")
-    self.once("cool", lab.set, TARGET, 20)
-    self.sleep("3h")
-
-
-def counted(self, lab):
-    while self.count < 3:
-        self.sleep("2h")
-        self.once(f"set {self.count}", lab.set, TARGET, self.count)
-        self.count += 1
-
-
-def counted_from_a_local(self, lab):
-    first = self.count
-    self.once("start", lab.set, TARGET, 1)
-    for number in range(first, 3):
-        self.sleep("2h")
-        self.count = number + 1
-
-
-def written_only(self, lab):
-    for number in range(1, 7):
-        self.once(f"set {number}", lab.set, TARGET, number)
-        self.count = number
-        self.sleep("1h")
-
-
 @pytest.mark.parametrize("run", [phases, counted, written_only])
 def test_programs_that_use_kept_tags_are_resumed(run):
     assert run_program(program(run, count=Kept(0)), kill_at="each step").duration == pytest.approx(
         6 * HOUR
     )
-
-
-def nested_steps(self, lab):
-    for number in (1, 2):
-        self.step(
-            f"point {number}",
-            lambda number=number: [
-                self.once(f"set {number}", lab.set, TARGET, number).state,
-                self.sleep("1h"),
-            ],
-        )
-        for _ in range(2):
-            self.sleep("1h")
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,8 @@ from typing import Any
 
 import numpy as np
 import pytest
-from test_programs import program, resumed, stop, values
+from program_trials import resumed, stop, values
+from sample_programs import program
 
 from labkeeper._inference import _replayed_measurements
 from labkeeper._rpc._wire import to_value

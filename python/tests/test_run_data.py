@@ -11,8 +11,9 @@ import numpy as np
 import pint
 import pytest
 import xarray
+from program_trials import resumed, trial
+from sample_programs import RESISTANCE, TARGET, TEMPERATURE, program
 from test_arrays_offline import reading
-from test_programs import RESISTANCE, TARGET, TEMPERATURE, program, resumed, trial
 
 import labkeeper
 from labkeeper._programs._run_record import ProgramRecord

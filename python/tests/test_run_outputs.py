@@ -1,26 +1,14 @@
 """A run's measurements and rows wait for the check after an outage. The test plays the site."""
 
-from collections.abc import Callable
 from typing import Any
 
 import pytest
+from simulated_outage import CHECKING, PAUSED, REASSERTED, SILENT, VOLTS, is_outage, show_status
 
 from labkeeper import Lab
 from labkeeper._programs._run_rows import RunRows
-from labkeeper._rpc._wire import Message, pb
-from labkeeper.driver._authoring._simulation import SimulatedSite, Simulation
 from labkeeper.driver.bench import run_program
 from labkeeper.program import Program
-
-VOLTS = "hall/source/volts"
-CHECKING = {"suspended": True}
-PAUSED = {"suspended": True, "paused": True}
-SILENT = {"unconfirmed_output": VOLTS}
-REASSERTED = {"reassertion_index": 7}
-
-
-def is_outage(simulation: Simulation) -> bool:
-    return 0.1 < simulation.time < 3
 
 
 def run_through(
@@ -33,20 +21,6 @@ def run_through(
     report = run_program(program, tags={VOLTS: lambda now: 0.0 if is_outage(now) else 20.0})
     assert report.state == "done"
     return [row["volts"] for row in report.rows]
-
-
-def show_status(
-    monkeypatch: pytest.MonkeyPatch, status: dict[str, Any], applies: Callable[[Simulation], bool]
-) -> None:
-    get_run = SimulatedSite.GetRun
-
-    def with_status(site: SimulatedSite, request: Message) -> Message:
-        response = get_run(site, request)
-        if applies(site.simulation):
-            response.MergeFrom(pb.GetRunResponse(**status))
-        return response
-
-    monkeypatch.setattr(SimulatedSite, "GetRun", with_status)
 
 
 @pytest.mark.parametrize("status", [CHECKING, PAUSED, SILENT])
