@@ -1,18 +1,14 @@
 """Configuration edits, judged at a Modbus gateway whose units share one connection."""
 
-import contextlib
 import signal
-import socketserver
-import struct
-import threading
-from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from conftest import LONG_LEASE, settled
 from harness import Site, until
-from rigging import HEAD, good
+from modbus_gateway import Gateway, running_gateway
+from rigging import good
 
 KNOB, RAMP, HEATER = range(3)
 OVEN = """
@@ -46,58 +42,6 @@ tags = ["hall/oven/heater"]
 """
 
 
-class Gateway(socketserver.ThreadingTCPServer):
-    """Has holding registers for any unit. Records all writes, and how each connection has ended."""
-
-    daemon_threads = True
-
-    def __init__(self) -> None:
-        super().__init__(("127.0.0.1", 0), Connection)
-        self.values: dict[tuple[int, int], int] = defaultdict(int, {(2, 0): 5})
-        self.writes: dict[tuple[int, int], list[int]] = defaultdict(list)
-        self.connections: list[str] = []
-
-    def respond(self, request: bytes) -> bytes:
-        unit, function, first, count = struct.unpack(">BBHH", request[:6])
-        if function == 3:
-            return struct.pack(
-                f">BBB{count}H",
-                unit,
-                3,
-                2 * count,
-                *(self.values[unit, first + n] for n in range(count)),
-            )
-        self.values[unit, first] = int.from_bytes(request[-2:])
-        self.writes[unit, first].append(self.values[unit, first])
-        return request[:6]
-
-    def site_toml(self, devices: str) -> str:
-        return (
-            HEAD
-            + "[segments.yard]\n"
-            + devices.replace("GATEWAY", f"127.0.0.1:{self.server_address[1]}")
-        )
-
-
-class Connection(socketserver.StreamRequestHandler):
-    def handle(self) -> None:
-        # A node that stalls during a path check completes the handshake, but sends no request.
-        with contextlib.suppress(OSError):
-            if self.rfile.peek(1):
-                self.serve()
-
-    def serve(self) -> None:
-        number = len(self.server.connections)
-        self.server.connections.append("open")
-        try:
-            while header := self.rfile.read(6):
-                response = self.server.respond(self.rfile.read(header[5]))
-                self.wfile.write(header[:5] + bytes([len(response)]) + response)
-            self.server.connections[number] = "closed"
-        except OSError:
-            self.server.connections[number] = "reset"
-
-
 class Hall(Site):
     def __init__(self, directory: Path, gateway: Gateway, nodes: int) -> None:
         super().__init__(
@@ -114,14 +58,12 @@ class Hall(Site):
 
 @pytest.fixture
 def hall(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Hall]:
-    with Gateway() as gateway:
-        threading.Thread(target=gateway.serve_forever, args=[0.05], daemon=True).start()
-        with (
-            Hall(tmp_path, gateway, getattr(request, "param", 1)) as hall,
-            settled(hall) as hall.lab,
-        ):
-            yield hall
-        gateway.shutdown()
+    with (
+        running_gateway() as gateway,
+        Hall(tmp_path, gateway, getattr(request, "param", 1)) as hall,
+        settled(hall) as hall.lab,
+    ):
+        yield hall
 
 
 def test_edits_of_a_neighbour_and_of_interlocks_leave_a_device_alone(hall: Hall) -> None:

@@ -1,12 +1,11 @@
 """The manual's example of a gate that must close before a vent opens."""
 
 import re
-import threading
 
 import pytest
 from conftest import LONG_LEASE, settled
 from harness import ROOT, Site, until
-from test_edits import Gateway
+from modbus_gateway import running_gateway
 
 WATER_FLOW, GATE_CLOSED, GATE, VENT = ((1, register) for register in range(4))
 BROKEN = 9
@@ -30,14 +29,12 @@ def stand(tmp_path):
     page = (ROOT / "docs/concepts/interlocks.md").read_text()
     example = re.search(r"```toml\n(\[interlocks\.isolate].*?)```", page, re.DOTALL)[1]
 
-    with Gateway() as gateway:
+    with running_gateway() as gateway:
         gateway.values.update({WATER_FLOW: 5, GATE: 1})
-        threading.Thread(target=gateway.serve_forever, args=[0.05], daemon=True).start()
         site_toml = gateway.site_toml(STAND + example)
         with Site(tmp_path, site_toml, nodes=1, node_toml=LONG_LEASE) as site, settled(site) as lab:
             until(lambda: site.cli("interlocks").count("healthy") >= 2, "both are healthy")
             yield gateway, lab
-        gateway.shutdown()
 
 
 @pytest.mark.parametrize("switch", [0, BROKEN])
