@@ -128,7 +128,7 @@ class Site(Cluster):
         panel would.
         """
         host, port = tomllib.loads(self.text)["devices"][device]["address"].split(":")
-        with socket.create_connection((host, int(port))) as connection:
+        with socket.create_connection((host, int(port)), DEADLINE_S) as connection:
             request = struct.pack(">HHHBBHH", 1, 0, 6, 1, 6, address, value)
             connection.sendall(request)
             assert connection.recv(len(request)) == request

@@ -3,9 +3,6 @@ files and permissions.
 """
 
 import json
-import re
-import socket
-import struct
 import subprocess
 import warnings
 from datetime import UTC, datetime
@@ -183,10 +180,7 @@ def test_save_takes_the_devices_value_and_the_preset_follows_a_rename(site, lab)
     lab.set(dial, 48, wait="verified")
     lab.set(output, True, wait="verified")
     # A Modbus write to the site's own simulator acts as the front panel.
-    port = re.search(r'(?s)\[devices\.rack\].*?address = "127\.0\.0\.1:(\d+)"', base)[1]
-    with socket.create_connection(("127.0.0.1", int(port)), timeout=30) as panel:
-        panel.sendall(struct.pack(">HHHBBHH", 1, 0, 6, 1, 6, 40, 5))
-        panel.recv(12)
+    site.write_register("rack", 40, 5)
     until(lambda: lab.get(dial).value == 5, "the change is read")
     with pytest.warns(labkeeper.PresetWarning, match="value 5 is saved, not the setpoint 48"):
         assert lab.save_preset("tuned", output, dial).rows == (
@@ -307,22 +301,15 @@ tags.actual = { register = "holding:2", type = "u16" }
 def test_save_and_restore_see_a_change_since_the_last_poll_and_in_a_readback(tmp_path):
     voltage, text = "hall/psu/voltage", on_free_ports(RARELY_POLLED)
 
-    def turn_knob(register, value):
-        with socket.create_connection(
-            ("127.0.0.1", int(re.search(r"127.0.0.1:(\d+)", text)[1]))
-        ) as panel:
-            panel.sendall(struct.pack(">HHHBBHH", 1, 0, 6, 1, 6, register, value))
-            assert panel.recv(12)[7] == 6
-
     with (
         Site(tmp_path, text, nodes=1, node_toml=LONG_LEASE) as site,
         labkeeper.connect(site.endpoints, timeout=60) as lab,
     ):
         assert lab.measure(voltage).value == 0
-        turn_knob(0, 5)
+        site.write_register("psu", 0, 5)
         assert [row.value for row in lab.save_preset("low", "hall/**").rows] == [0, 5]
-        turn_knob(0, 33)
+        site.write_register("psu", 0, 33)
         lab.restore_preset("low")
         assert lab.measure(voltage).value == 5
-        turn_knob(2, 7)
+        site.write_register("psu", 2, 7)
         assert [row.equal for row in lab.compare_preset("low")] == [False, True]
