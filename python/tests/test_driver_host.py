@@ -36,7 +36,7 @@ from labkeeper.driver._execution._process import Process
 from labkeeper.driver._hosting import _boot
 from labkeeper.driver._hosting._host_pairing import parse_code
 from labkeeper.driver._hosting._host_state import Claim, HostFiles, parse_request, refusal
-from labkeeper.testing._cluster import Cluster, Node
+from labkeeper.testing._cluster import Node
 
 POWER, PID = "hall/heater/power", "hall/heater/pid"
 PASSWORD = "correct horse battery, 5 µA"
@@ -385,9 +385,7 @@ def test_unpaired_host_stays_with_its_site_and_a_restored_site_reclaims_it(pc, t
 def test_node_of_0_3_0_uses_the_host_and_keeps_it_after_an_upgrade(pc, tmp_path):
     # Version 0.3.0 does not know a relative tolerance.
     text = re.sub(r", relative = [\d.e-]+", "", site_text(pc))
-    site = Cluster(
-        released_program("0.3.0"), tmp_path, text, ["lab-a"], simulate=False, node_toml=LONG_LEASE
-    )
+    site = Site(tmp_path, text, nodes=1, node_toml=LONG_LEASE, program=released_program("0.3.0"))
     with pc.hosting("heater"), site, client(site) as lab:
         assert_controls(lab, pc, 1)
         assert "the node is too old" in pc.run(
