@@ -9,6 +9,7 @@ import re
 import socket
 import struct
 import tomllib
+import zipfile
 from pathlib import Path
 from unittest import SkipTest
 
@@ -37,6 +38,13 @@ __all__ = [
 
 ROOT = Path(__file__).resolve().parents[2]
 PROGRAM = os.environ.get("LABKEEPER_BIN") or str(ROOT / "target/debug/labkeeper")
+# The environment variables that override the paths of the released wheels.
+WHEELS = {
+    "0.2.0": "LABKEEPER_RELEASED_0_2_WHEEL",
+    "0.3.0": "LABKEEPER_RELEASED_0_3_WHEEL",
+    "0.4.0": "LABKEEPER_RELEASED_0_4_WHEEL",
+    "0.5.0": "LABKEEPER_RELEASED_0_5_WHEEL",
+}
 
 
 def ignore_host_fonts_and_locale() -> None:
@@ -68,6 +76,19 @@ def released_program(version):
         raise SkipTest(f"it needs version {version}; run `make released`")
 
     return chosen or str(built)
+
+
+def old_package(version: str, folder: Path) -> dict[str, str]:
+    """Unpacks a released wheel, and returns the environment in which Python imports it."""
+    chosen, built = (
+        os.environ.get(WHEELS[version]),
+        ROOT / f"target/released/labkeeper-{version}-py3-none-any.whl",
+    )
+    if not chosen and not built.exists():
+        raise SkipTest(f"it needs the wheel of version {version}; run `make released`")
+    with zipfile.ZipFile(chosen or built) as archive:
+        archive.extractall(folder / "released")
+    return {"PYTHONPATH": str(folder / "released")}
 
 
 def on_free_ports(site):

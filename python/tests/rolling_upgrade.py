@@ -10,9 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import faults
 import pytest
-from harness import DEADLINE_S, PROGRAM, Site, on_free_ports, released_program, until
+from harness import DEADLINE_S, PROGRAM, Site, old_package, on_free_ports, released_program, until
 from rigging import RIG, good, recorder, running, tool
-from test_released import old_package
 
 import labkeeper
 

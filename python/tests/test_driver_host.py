@@ -20,10 +20,9 @@ from types import SimpleNamespace
 import pytest
 from computer import HEATER, Computer
 from conftest import LONG_LEASE
-from harness import PROGRAM, Site, released_program, until
+from harness import PROGRAM, Site, old_package, released_program, until
 from rigging import HEAD, good, seen, tool
 from test_driver_deploy import write_wheel
-from test_released import old_package
 
 import labkeeper
 from labkeeper._access._first_contact import find_node

@@ -7,9 +7,8 @@ from contextlib import contextmanager
 
 import pytest
 from conftest import LONG_LEASE
-from harness import PROGRAM, Site, on_free_ports, released_program
+from harness import PROGRAM, Site, old_package, on_free_ports, released_program
 from rigging import good, tool
-from test_released import old_package
 
 import labkeeper
 from labkeeper.testing._cluster import until

@@ -3,28 +3,19 @@ work with this build's nodes.
 """
 
 import contextlib
-import os
 import subprocess
 import sys
 import time
-import zipfile
 from pathlib import Path
 
 import public_api
 import pytest
 from conftest import LAB, LONG_LEASE, settled
-from harness import ROOT, Site, on_free_ports, until
+from harness import ROOT, WHEELS, Site, old_package, on_free_ports, until
 from rigging import RIG, good, recorder, site_toml, tool
 
 import labkeeper
 
-# The environment variables that override the paths of the released wheels.
-WHEELS = {
-    "0.2.0": "LABKEEPER_RELEASED_0_2_WHEEL",
-    "0.3.0": "LABKEEPER_RELEASED_0_3_WHEEL",
-    "0.4.0": "LABKEEPER_RELEASED_0_4_WHEEL",
-    "0.5.0": "LABKEEPER_RELEASED_0_5_WHEEL",
-}
 # The site time at which the node in run.tar.xz was killed, and the random amount that its run had
 # drawn.
 RUN_KILLED_UNIX_MS, RUN_AMOUNT = 1_798_528_143_100, 298_099
@@ -74,19 +65,6 @@ async def main():
 
 asyncio.run(main())
 """  # noqa: E501
-
-
-def old_package(version: str, folder: Path) -> dict[str, str]:
-    """Unpacks a released wheel, and returns the environment in which Python imports it."""
-    chosen, built = (
-        os.environ.get(WHEELS[version]),
-        ROOT / f"target/released/labkeeper-{version}-py3-none-any.whl",
-    )
-    if not chosen and not built.exists():
-        pytest.skip(f"it needs the wheel of version {version}; run `make released`")
-    with zipfile.ZipFile(chosen or built) as archive:
-        archive.extractall(folder / "released")
-    return {"PYTHONPATH": str(folder / "released")}
 
 
 def test_released_api_is_kept_and_gains_no_required_parameter() -> None:
