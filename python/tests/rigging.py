@@ -21,6 +21,7 @@ from labkeeper.driver._site_file import tags, update_site
 from labkeeper.driver._twin import TwinServer
 
 RIG = Code(Path(__file__).parent / "rig")
+LINKED = Code(Path(__file__).parent / "linked")
 HEAD = '[site]\nname = "Rig"\nfailback = "off"\n[segments.hall]\n'
 
 
@@ -34,23 +35,25 @@ def tool(*arguments, status=0, **env):
     return result.stdout + result.stderr
 
 
+def add_device(text, code, name, cls, link, /, **more):
+    """Returns the site.toml `text` with one more Python device."""
+    keys = {
+        "segment": "hall",
+        "driver": "python",
+        "code": code.title,
+        "digest": code.digest(),
+        "class": cls,
+        "link": link,
+    }
+    return update_site(
+        text, name, keys | {"poll": "100ms", "timeout": "20s"} | more, tags(code.load(cls))
+    )[0]
+
+
 def site_toml(head=HEAD, **devices):
     """Returns a site.toml whose devices are given as (class, link) or (class, link, more keys)."""
     for name, (cls, link, *more) in devices.items():
-        keys = {
-            "segment": "hall",
-            "driver": "python",
-            "code": RIG.title,
-            "digest": RIG.digest(),
-            "class": cls,
-            "link": link,
-        }
-        head, _ = update_site(
-            head,
-            name,
-            keys | {"poll": "100ms", "timeout": "20s"} | dict(*more),
-            tags(RIG.load(cls)),
-        )
+        head = add_device(head, RIG, name, cls, link, **dict(*more))
     return head
 
 

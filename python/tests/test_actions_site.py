@@ -8,29 +8,15 @@ from types import SimpleNamespace
 import pytest
 from conftest import LONG_LEASE
 from harness import ROOT, Site, until
-from rigging import HEAD, good, seen, tool
+from rigging import HEAD, add_device, good, seen, tool
 
 import labkeeper
 from labkeeper.driver._code import Code
-from labkeeper.driver._site_file import tags, update_site
+from labkeeper.driver._site_file import tags
 from labkeeper.driver._twin import TwinServer
 
 ACTORS = Code(Path(__file__).parent / "actors")
 PAGE = ROOT / "docs/guides/python-actions.md"
-
-
-def add_device(text, code, name, cls, link, **more):
-    keys = {
-        "segment": "hall",
-        "driver": "python",
-        "code": code.title,
-        "digest": code.digest(),
-        "class": cls,
-        "link": link,
-    }
-    return update_site(
-        text, name, keys | {"poll": "100ms", "timeout": "20s"} | more, tags(code.load(cls))
-    )[0]
 
 
 def page_blocks():

@@ -10,8 +10,7 @@ from unittest.mock import Mock
 import pytest
 from conftest import LONG_LEASE
 from harness import ROOT, Site, released_program, until
-from rigging import HEAD, good, seen, tool
-from test_actions_site import add_device
+from rigging import HEAD, add_device, good, seen, tool
 
 import labkeeper
 from labkeeper._programs._timers import TimerThread

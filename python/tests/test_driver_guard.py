@@ -16,8 +16,7 @@ from typing import Any
 import pytest
 from conftest import LONG_LEASE
 from harness import Site, old_package, until
-from rigging import HEAD, good, running, seen, state_of, tool
-from test_actions_site import add_device
+from rigging import HEAD, add_device, good, running, seen, state_of, tool
 
 import labkeeper
 from labkeeper.driver import Driver, Link, WriteRefused, action, on, tag

@@ -14,14 +14,12 @@ import termios
 import threading
 import time
 import tomllib
-from pathlib import Path
 
 import pytest
 from adapters import GpibAdapter, Line, Vxi11Server, serial_port
 from conftest import LONG_LEASE
 from harness import PROGRAM, Site, free_port, until
-from rigging import HEAD, good, running, seen, serving, tool
-from test_actions_site import add_device
+from rigging import HEAD, LINKED, add_device, good, running, seen, serving, tool
 
 import labkeeper
 from labkeeper.driver import Driver, action, tag
@@ -33,8 +31,6 @@ from labkeeper.driver._links import _address
 from labkeeper.driver._links._transports import TRANSPORTS
 from labkeeper.driver._wrap import wrap
 from labkeeper.driver.bench import Bench, Crashed
-
-CODE = Code(Path(__file__).parent / "linked")
 
 
 def interlock(*tags):
@@ -50,7 +46,7 @@ def env(tmp_path_factory):
     downloaded.
     """
     directory = tmp_path_factory.mktemp("drivers")
-    tool("install", CODE.folder, LABKEEPER_DRIVERS=str(directory))
+    tool("install", LINKED.folder, LABKEEPER_DRIVERS=str(directory))
     (next(directory.glob("*/lib/*/site-packages")) / "test-packages.pth").write_text(
         sysconfig.get_path("purelib")
     )
@@ -206,17 +202,17 @@ def test_node_and_tools_accept_the_same_links(tmp_path):
 
 def test_site_check_refuses_a_link_that_cannot_be_shared(tmp_path):
     text = add_device(
-        HEAD + "[segments.yard]\n", CODE, "a", "Door", "serial:///dev/ttyS0?baud=300&gpib=1"
+        HEAD + "[segments.yard]\n", LINKED, "a", "Door", "serial:///dev/ttyS0?baud=300&gpib=1"
     )
     assert not site_check(
-        tmp_path, add_device(text, CODE, "b", "Door", "serial:///dev/ttyS0?gpib=2&baud=300")
+        tmp_path, add_device(text, LINKED, "b", "Door", "serial:///dev/ttyS0?gpib=2&baud=300")
     )
     assert "differs from that of a" in site_check(
-        tmp_path, add_device(text, CODE, "b", "Door", "serial:///dev/ttyS0?baud=600")
+        tmp_path, add_device(text, LINKED, "b", "Door", "serial:///dev/ttyS0?baud=600")
     )
 
     # Two segments may each have a ttyS0, unless one node would open both.
-    apart = add_device(text, CODE, "b", "Door", "serial:///dev/ttyS0?baud=300", segment="yard")
+    apart = add_device(text, LINKED, "b", "Door", "serial:///dev/ttyS0?baud=300", segment="yard")
     assert not site_check(tmp_path, apart)
     for segment in ("[segments.hall]", "[segments.yard]"):
         apart = apart.replace(segment, f'{segment}\nhome = "lab-a"')
@@ -241,7 +237,7 @@ def test_bench_reads_and_writes_over_the_link(stack, kind):
     line = Line(V=12)
     bench = stack.enter_context(
         Bench(
-            CODE.folder, "Supply", link=link_to(stack, line, kind).partition("://")[2], timeout=20
+            LINKED.folder, "Supply", link=link_to(stack, line, kind).partition("://")[2], timeout=20
         )
     )
     bench.write("amps", 3)
@@ -306,7 +302,14 @@ def test_run_uses_a_serial_gate_and_a_missing_claim_is_explained(stack, tmp_path
             tmp_path / "state",
         )
     )
-    run = ["run", CODE.folder, "--class=Supply", f"--link={address}", "--count=1", "--timeout=20s"]
+    run = [
+        "run",
+        LINKED.folder,
+        "--class=Supply",
+        f"--link={address}",
+        "--count=1",
+        "--timeout=20s",
+    ]
     until(lambda: "volts  12.0" in tool(*run, "--gate"), "the gate relays")
     assert "fence = { gate" in tool(*run)
 
@@ -333,9 +336,9 @@ def test_late_response_shifts_no_reading_on_any_link(stack, tmp_path, env):
     lines = {kind: Line(V=12, I=3) for kind in ("serial", "visa-serial")}
     links = {kind: link_to(stack, line, kind) for kind, line in lines.items()}
     server = stack.enter_context(Vxi11Server(Line(V=12, I=3)))
-    text = add_device(HEAD, CODE, "vxi-11", "Supply", f"visa://{server.resource}", timeout="2s")
+    text = add_device(HEAD, LINKED, "vxi-11", "Supply", f"visa://{server.resource}", timeout="2s")
     for kind, link in links.items():
-        text = add_device(text, CODE, kind, "Supply", link, timeout="2s")
+        text = add_device(text, LINKED, kind, "Supply", link, timeout="2s")
     _, lab = start(stack, tmp_path, env, text)
     tags = [f"hall/{kind}/{name}" for kind in (*links, "vxi-11") for name in ("volts", "amps")]
     assert [good(lab, name) for name in tags] == [12, 3] * 3
@@ -358,7 +361,7 @@ def test_instruments_share_a_gpib_adapter(stack, tmp_path, env, kind):
     link, text = link_to(stack, adapter, kind), HEAD
     for address in adapter.instruments:
         text = add_device(
-            text, CODE, f"m{address}", "Supply", f"{link}?gpib={address}", timeout="2s"
+            text, LINKED, f"m{address}", "Supply", f"{link}?gpib={address}", timeout="2s"
         )
     _, lab = start(stack, tmp_path, env, text)
     tags = [
@@ -379,9 +382,9 @@ def test_instruments_share_a_gpib_adapter(stack, tmp_path, env, kind):
 def test_failures_of_one_device_leave_the_others_on_its_line_working(stack, tmp_path, env):
     line = Line(aV=1, aI=2, bV=3, bI=4)
     link = link_to(stack, line, "tcp")
-    text = add_device(HEAD, CODE, "door", "Door", "own") + interlock("hall/b/amps")
+    text = add_device(HEAD, LINKED, "door", "Door", "own") + interlock("hall/b/amps")
     for unit in "ab":
-        text = add_device(text, CODE, unit, "Supply", link, settings={"unit": unit}, timeout="2s")
+        text = add_device(text, LINKED, unit, "Supply", link, settings={"unit": unit}, timeout="2s")
     site, lab = start(stack, tmp_path, env, text)
     tags, pid = (
         [f"hall/{unit}/{name}" for unit in "ab" for name in ("volts", "amps")],
@@ -403,7 +406,7 @@ def test_failures_of_one_device_leave_the_others_on_its_line_working(stack, tmp_
     lab.set("hall/b/amps", 6, wait="verified")
     # The line is now busy with an `open()` that does not return.
     site.apply(
-        add_device(text, CODE, "c", "SlowStart", link, settings={"unit": "c"}, open_timeout="2m")
+        add_device(text, LINKED, "c", "SlowStart", link, settings={"unit": "c"}, open_timeout="2m")
     )
     until(lambda: line.values["cOPENING"], "the new device opens")
     lab.set("hall/door/opened", 1)
@@ -418,7 +421,7 @@ def test_open_has_its_own_timeout(stack, tmp_path, env):
     link = link_to(stack, line := Line(), "tcp")
     tool(
         "tags",
-        CODE.folder,
+        LINKED.folder,
         "--site",
         tmp_path / "site.toml",
         "--device=slow",
@@ -441,7 +444,7 @@ def test_long_setter_shows_progress_and_ends_at_a_stop_an_error_a_trip_and_a_res
 ):
     link = link_to(stack, line := Line(V=12), kind)
     text = add_device(
-        add_device(HEAD, CODE, "door", "Door", "own"), CODE, "m", "Magnet", link
+        add_device(HEAD, LINKED, "door", "Door", "own"), LINKED, "m", "Magnet", link
     ) + interlock("hall/m/field", "hall/m/sweep")
     site, lab = start(stack, tmp_path, env, text)
     good(lab, "hall/m/volts")
@@ -520,7 +523,7 @@ def test_long_setter_cleans_up_after_a_trip_within_a_step(
     link = link_to(stack, line := SlowLine(), kind)
     stack.callback(has_tripped.set)
     text = add_device(
-        add_device(HEAD, CODE, "door", "Door", "own"), CODE, "m", cls, link
+        add_device(HEAD, LINKED, "door", "Door", "own"), LINKED, "m", cls, link
     ) + interlock("hall/m/field")
     site, lab = start(stack, tmp_path, env, text)
     good(lab, "hall/m/volts")
@@ -551,8 +554,8 @@ def test_declared_cleanup_follows_a_trip_within_the_first_step(stack, tmp_path, 
 
     link = link_to(stack, line := SlowLine(), kind)
     stack.callback(has_tripped.set)
-    text = add_device(HEAD, CODE, "door", "Door", "own")
-    text = add_device(text, CODE, "m", "DeclaringMagnet", link) + interlock("hall/m/field")
+    text = add_device(HEAD, LINKED, "door", "Door", "own")
+    text = add_device(text, LINKED, "m", "DeclaringMagnet", link) + interlock("hall/m/field")
     site, lab = start(stack, tmp_path, env, text)
     good(lab, "hall/m/volts")
     wait_for_interlock(site)
@@ -578,7 +581,7 @@ def test_declared_cleanup_arrives_once_after_a_step_has_lost_the_link(stack, tmp
             return super().answer(sent)
 
     server = stack.enter_context(serving(BreakingLine))
-    text = add_device(HEAD, CODE, "m", "DeclaringMagnet", f"tcp://{server.address}")
+    text = add_device(HEAD, LINKED, "m", "DeclaringMagnet", f"tcp://{server.address}")
     _, lab = start(stack, tmp_path, env, text)
     good(lab, "hall/m/volts")
 
@@ -593,10 +596,10 @@ def test_declared_cleanup_arrives_once_after_a_step_has_lost_the_link(stack, tmp
 
 def test_long_setter_cleans_up_when_an_edit_gives_its_segment_a_new_epoch(stack, tmp_path, env):
     text = add_device(
-        HEAD + "[segments.yard]\n", CODE, "m", "Magnet", link_to(stack, line := Line(), "tcp")
+        HEAD + "[segments.yard]\n", LINKED, "m", "Magnet", link_to(stack, line := Line(), "tcp")
     )
     with_hosted = functools.partial(
-        add_device, text, CODE, "hosted", "Door", f"host://127.0.0.1:{free_port()}"
+        add_device, text, LINKED, "hosted", "Door", f"host://127.0.0.1:{free_port()}"
     )
     site, lab = start(stack, tmp_path, env, with_hosted(segment="yard"))
     pid = good(lab, "hall/m/pid")
@@ -618,15 +621,15 @@ def test_long_setter_cleans_up_when_the_epoch_changes_during_an_on_method(stack,
 
     text = add_device(
         HEAD + "[segments.yard]\n",
-        CODE,
+        LINKED,
         "m",
         "WatchingMagnet",
         link_to(stack, line := SlowLine(), "tcp"),
     )
     stack.callback(has_new_epoch.set)
-    text = add_device(text, CODE, "door", "Door", "own", segment="yard")
+    text = add_device(text, LINKED, "door", "Door", "own", segment="yard")
     with_hosted = functools.partial(
-        add_device, text, CODE, "hosted", "Door", f"host://127.0.0.1:{free_port()}"
+        add_device, text, LINKED, "hosted", "Door", f"host://127.0.0.1:{free_port()}"
     )
     site, lab = start(stack, tmp_path, env, with_hosted(segment="yard"))
     pid = good(lab, "hall/m/pid")
@@ -646,10 +649,10 @@ def test_long_setter_cleans_up_when_the_epoch_changes_during_an_on_method(stack,
 @pytest.mark.parametrize("kind", ["tcp", "serial"])
 def test_history_has_the_value_that_close_pushes(stack, tmp_path, env, kind):
     text = add_device(
-        HEAD + "[segments.yard]\n", CODE, "s", "ClosingSupply", link_to(stack, Line(), kind)
+        HEAD + "[segments.yard]\n", LINKED, "s", "ClosingSupply", link_to(stack, Line(), kind)
     )
     with_hosted = functools.partial(
-        add_device, text, CODE, "hosted", "Door", f"host://127.0.0.1:{free_port()}"
+        add_device, text, LINKED, "hosted", "Door", f"host://127.0.0.1:{free_port()}"
     )
     site, lab = start(stack, tmp_path, env, with_hosted(segment="yard"))
     pid = good(lab, "hall/s/pid")
@@ -674,12 +677,12 @@ def test_history_shows_that_a_device_is_not_read_while_a_slow_one_delays_the_sto
             return super().answer(sent)
 
     text = add_device(
-        HEAD + "[segments.yard]\n", CODE, "slow", "Supply", link_to(stack, SlowLine(), "tcp")
+        HEAD + "[segments.yard]\n", LINKED, "slow", "Supply", link_to(stack, SlowLine(), "tcp")
     )
     stack.callback(may_answer.set)
-    text = add_device(text, CODE, "door", "Door", "own")
+    text = add_device(text, LINKED, "door", "Door", "own")
     with_hosted = functools.partial(
-        add_device, text, CODE, "hosted", "Door", f"host://127.0.0.1:{free_port()}"
+        add_device, text, LINKED, "hosted", "Door", f"host://127.0.0.1:{free_port()}"
     )
     site, lab = start(stack, tmp_path, env, with_hosted(segment="yard"))
     pid = good(lab, "hall/slow/pid")
@@ -727,7 +730,7 @@ class Slow(Driver):
 
 def test_long_setter_cleans_up_once_a_broken_link_works_again(stack):
     bench = stack.enter_context(
-        Bench(CODE.folder, "Magnet", link=link_to(stack, line := Line(), "tcp"), timeout=20)
+        Bench(LINKED.folder, "Magnet", link=link_to(stack, line := Line(), "tcp"), timeout=20)
     )
     bench.open()
     bench._call(20, write={"tag": "field", "value": {"number": 1}})

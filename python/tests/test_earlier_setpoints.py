@@ -9,7 +9,7 @@ import time
 import warnings
 
 import pytest
-import test_measure
+import rarely_polled_site
 from conftest import LONG_LEASE
 from harness import Site, on_free_ports, until
 from ophyd_async.core import SignalW
@@ -457,18 +457,18 @@ def test_bad_reading_becomes_an_empty_cell_only_on_request(site, lab):
 
 
 def test_plain_sweep_is_right_when_the_owner_is_killed_after_a_setpoint(tmp_path):
-    with Site(tmp_path, on_free_ports(test_measure.SITE)) as site:
-        lab = test_measure.connect(site.endpoints)
+    with Site(tmp_path, on_free_ports(rarely_polled_site.SITE)) as site:
+        lab = rarely_polled_site.connect(site.endpoints)
         site.wait_for_sessions()
         for level in range(1, 7):
             owner = site.owner("hall")
             if level == 3:
                 # The frozen owner cannot write it, so its successor must.
                 owner.freeze()
-            lab.set(test_measure.LEVEL, level)
+            lab.set(rarely_polled_site.LEVEL, level)
             if level == 3:
                 owner.kill()
-            assert test_measure.good_value(lab.measure(test_measure.MONITOR)) == level
+            assert rarely_polled_site.good_value(lab.measure(rarely_polled_site.MONITOR)) == level
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 import pytest
 from conftest import LONG_LEASE
 from harness import PROGRAM, Site, http, on_free_ports, until
+from rarely_polled_site import DEVICE, LEVEL, MONITOR, OUTPUT, SITE, connect, good_value
 from scripted_nodes import FROZEN, TAG, FakeSite, command_status
 
 import labkeeper
@@ -22,41 +23,11 @@ from labkeeper._rpc._core import OpenStream
 from labkeeper._rpc._web import Refusal
 from labkeeper._rpc._wire import pb
 
-DEVICE = """
-segment = "hall"
-driver = "modbus-tcp"
-address = "127.0.0.1:1"
-poll = "10min"
-simulate = "bank"
-tags.level = { register = "holding:0", type = "u16", access = "rw", verify = { readback = "output", tolerance = 0, timeout = "2s" } }
-tags.output = { register = "input:0", type = "u16", deadband = 1000 }
-tags.monitor = { register = "input:0", type = "u16" }
-tags.blind = { register = "holding:1", type = "u16", access = "w" }
-"""  # noqa: E501
-SITE = (
-    '[site]\nname = "Sweep"\nfailback = "off"\n[segments.hall]\n[devices.psu]\n'
-    f'timeout = "20s"{DEVICE}'
-)
-LEVEL, OUTPUT, MONITOR = "hall/psu/level", "hall/psu/output", "hall/psu/monitor"
 RESPONSE = [
     pb.MeasureTagsResponse(
         tags=[{"tag": TAG, "sample": {"value": {"number": 7}, "quality": "QUALITY_GOOD"}}]
     )
 ]
-
-
-def connect(endpoints):
-    lab = labkeeper.connect(endpoints, timeout=60)
-    until(
-        lambda: [reading.is_good for reading in lab.get("hall/*/monitor").values()].count(True),
-        "the device is read",
-    )
-    return lab
-
-
-def good_value(reading):
-    assert reading.is_good, f"{reading} {reading.why}"
-    return reading.value
 
 
 @pytest.fixture(scope="module")

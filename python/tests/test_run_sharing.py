@@ -8,8 +8,7 @@ import pandas
 import pytest
 from conftest import LONG_LEASE
 from harness import ROOT, Site, until
-from rigging import HEAD, good, serving, tool
-from test_actions_site import add_device
+from rigging import HEAD, add_device, good, serving, tool
 from workbench_site import Instrument
 
 import labkeeper

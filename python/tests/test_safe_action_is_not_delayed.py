@@ -6,9 +6,9 @@ import threading
 from pathlib import Path
 
 import pytest
+from forced_site import start_site
 from harness import PROGRAM, Site, on_free_ports, until
 from rigging import HEAD, good
-from test_forced_outputs import start_site
 
 import labkeeper
 

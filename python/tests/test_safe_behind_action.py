@@ -10,8 +10,7 @@ from pathlib import Path
 import pytest
 from conftest import LONG_LEASE
 from harness import Site, until
-from rigging import HEAD, good, tool
-from test_actions_site import add_device
+from rigging import HEAD, add_device, good, tool
 
 import labkeeper
 from labkeeper import Lab, Outcome

@@ -11,9 +11,7 @@ import serial
 from adapters import Line, serial_port
 from conftest import LONG_LEASE
 from harness import PROGRAM, Site, free_port, until
-from rigging import HEAD, good, running, seen, tool
-from test_actions_site import add_device
-from test_driver_links import CODE
+from rigging import HEAD, LINKED, add_device, good, running, seen, tool
 
 import labkeeper
 from labkeeper.driver import SerialLink
@@ -72,7 +70,7 @@ def test_gate_and_driver_do_not_share_a_port(tmp_path):
         return "volts  12.0" in tool(*run, "--count=1", "--timeout=20s", "--gate")
 
     address = f"127.0.0.1:{free_port()}"
-    run = ["run", CODE.folder, "--class=Supply", f"--link={address}"]
+    run = ["run", LINKED.folder, "--class=Supply", f"--link={address}"]
     with serial_port(Line(V=12)) as path:
         gate = [PROGRAM, "gate", "--listen", address, "--serial", path, "--line=300,8N1"]
         gate += ["--state", tmp_path / "state"]

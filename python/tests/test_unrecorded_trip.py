@@ -3,9 +3,9 @@
 import subprocess
 from pathlib import Path
 
+from forced_site import LEVEL, start_site, wait_for_lid
 from harness import until
 from rigging import good
-from test_forced_outputs import LEVEL, start_site, wait_for_lid
 
 import labkeeper
 
