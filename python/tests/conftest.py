@@ -2,10 +2,20 @@
 fault injection.
 """
 
+import contextlib
 import os
+import socket
 
 import pytest
-from harness import ROOT, Site, ignore_host_fonts_and_locale, on_free_ports, until
+from harness import (
+    ROOT,
+    Site,
+    free_port,
+    ignore_host_fonts_and_locale,
+    is_listening,
+    on_free_ports,
+    until,
+)
 from network import Network
 from rigging import HEAD, good, tool
 
@@ -13,6 +23,9 @@ import labkeeper
 from labkeeper.driver._code import Code
 from labkeeper.driver._site_file import tags, update_site
 from labkeeper.testing._cluster import _port_reservations, release_ports
+
+# Only test files get the details of a failed assertion by default.
+pytest.register_assert_rewrite("hosted_heater", "terminal")
 
 os.environ["QT_QPA_PLATFORM"] = "offscreen"
 ignore_host_fonts_and_locale()
@@ -117,3 +130,21 @@ def optics(tmp_path_factory):
         with labkeeper.connect(site.endpoints, timeout=60) as lab:
             good(lab, "hall/spec/wavelengths")
         yield site
+
+
+@pytest.fixture
+def port():
+    """The demo's base port. Its other ports are reserved in the same way as by `free_port`."""
+    for base in iter(free_port, None):
+        others = range(base + 80, base + 120)
+        with contextlib.ExitStack() as reservations:
+            try:
+                for other in others:
+                    reservations.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind(
+                        ("127.0.0.1", other)
+                    )
+            except OSError:
+                continue
+            if not any(map(is_listening, others)):
+                yield base
+                return

@@ -9,9 +9,9 @@ import zlib
 import numpy as np
 import pytest
 from conftest import LONG_LEASE
+from doc_pages import run_page
 from harness import ROOT, Site, http, on_free_ports, until
 from rigging import tool
-from test_examples import run_page
 
 import labkeeper
 import labkeeper.aio

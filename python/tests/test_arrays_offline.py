@@ -5,12 +5,12 @@ import random
 import subprocess
 import sys
 from collections.abc import Sequence
-from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import numpy as np
 import pyarrow.parquet as pq
 import pytest
+from array_readings import reading
 from numpy.typing import NDArray
 
 import labkeeper
@@ -165,28 +165,6 @@ def test_block_is_read_in_pieces_of_any_size_and_a_damaged_one_is_an_expected_er
     ]:
         with pytest.raises(OSError, match=expected):
             Scripted(response).ask_block("CURV?")
-
-
-def reading(value, second=0, quality="good"):
-    time = datetime(2026, 1, 1, tzinfo=UTC) + timedelta(seconds=second)
-    return labkeeper.Reading(
-        "a/b/c",
-        value,
-        "V",
-        quality,
-        time,
-        "",
-        None,
-        "",
-        "",
-        "read",
-        None,
-        "",
-        {},
-        None,
-        is_array=True,
-        x="a/b/x",
-    )
 
 
 def test_reading_with_an_array_can_be_printed_and_compared():

@@ -6,19 +6,17 @@ import contextlib
 import json
 import os
 import random
-import re
 import signal
 import socket
-import subprocess
-import sys
 import tomllib
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from adapters import Line
 from conftest import LONG_LEASE
-from harness import PROGRAM, Site, free_port, http, until
-from rigging import good, running, serving
+from harness import Site, free_port, http, until
+from rigging import good, serving
+from terminal import Terminal
 
 import labkeeper
 from labkeeper._access._dev_port import find_port
@@ -117,62 +115,6 @@ class Instrument(Twin):
         if words[0] == b"POWER":
             self.power = words[1]
         return self.power + b"\n"
-
-
-class Terminal:
-    """Runs commands in the user's directory."""
-
-    def __init__(self, folder):
-        self.folder, self._log, self._seen = folder, folder.parent / "output", 0
-        self.env = os.environ | {
-            "LABKEEPER_PYTHON": sys.executable,
-            "PYTHONPATH": str(folder.parent / "libraries"),
-        }
-        (folder.parent / "libraries").mkdir()
-
-    def run(self, *arguments, status=0):
-        result = subprocess.run(
-            [PROGRAM, *map(str, arguments)],
-            cwd=self.folder,
-            env=self.env,
-            capture_output=True,
-            text=True,
-        )
-        assert result.returncode == status, result.stdout + result.stderr
-        return result.stdout + result.stderr
-
-    @contextlib.contextmanager
-    def dev(self, *arguments):
-        self._seen = 0
-        with self._log.open("w") as log:
-            options = {
-                "cwd": self.folder,
-                "env": self.env,
-                "stdout": log,
-                "stderr": log,
-                "process_group": 0,
-            }
-            with running(PROGRAM, "dev", *arguments, **options) as self.process:
-                try:
-                    yield self.process
-                finally:
-                    print(self._log.read_text())
-
-    def expect(self, pattern):
-        """Waits for output after the previous match."""
-
-        def search():
-            has_exited = self.process.poll() is not None
-            found = re.compile(pattern, re.DOTALL).search(self._log.read_text(), self._seen)
-            assert found or not has_exited
-            return found
-
-        self._seen = until(search, f"it prints {pattern}").end()
-
-    def save(self, name, text):
-        """Saves like an editor that renames a new file over the old one."""
-        (self.folder / f".{name}.tmp").write_text(text)
-        (self.folder / f".{name}.tmp").replace(self.folder / name)
 
 
 def edit_limit_in_browser(port, version, maximum):

@@ -19,8 +19,8 @@ from adapters import Line
 from conftest import LONG_LEASE
 from harness import Site, free_port, until
 from rigging import HEAD, good, serving, tool
-from test_dev import Terminal
-from test_driver_deploy import write_wheel
+from terminal import Terminal
+from wheel_building import write_wheel
 
 import labkeeper
 import labkeeper.aio

@@ -9,7 +9,6 @@ import re
 import site as site_module
 import subprocess
 import sys
-import zipfile
 from types import SimpleNamespace
 
 import pytest
@@ -17,6 +16,7 @@ from computer import Computer
 from conftest import LONG_LEASE
 from harness import PROGRAM, ROOT, Site
 from rigging import HEAD, SourceMeter, good, serving, tool
+from wheel_building import write_wheel
 
 import labkeeper
 from labkeeper.driver._authoring._new import write_project
@@ -38,22 +38,6 @@ def build_wheel(directory, *_, **__):
     shutil.copy("library-1-py3-none-any.whl", directory)
     return "library-1-py3-none-any.whl"
 """
-
-
-def write_wheel(folder, name, version, files, metadata=""):
-    folder.mkdir(exist_ok=True)
-    info = f"{name}-{version}.dist-info"
-    files |= {
-        f"{info}/METADATA": f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n{metadata}",
-        f"{info}/WHEEL": "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n",
-    }
-    with zipfile.ZipFile(wheel := folder / f"{name}-{version}-py3-none-any.whl", "w") as packed:
-        for path, text in {
-            **files,
-            f"{info}/RECORD": "".join(f"{path},,\n" for path in [*files, f"{info}/RECORD"]),
-        }.items():
-            packed.writestr(path, text)
-    return wheel
 
 
 def test_wrapped_class_reaches_a_verified_setpoint_on_three_nodes_in_two_commands(tmp_path):

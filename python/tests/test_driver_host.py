@@ -6,23 +6,22 @@ import base64
 import os
 import random
 import re
-import shutil
 import signal
 import socket
 import ssl
 import subprocess
 import time
-import tomllib
 import zlib
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 from computer import HEATER, Computer
 from conftest import LONG_LEASE
 from harness import PROGRAM, Site, old_package, released_program, until
+from hosted_heater import PID, POWER, assert_controls, deploy
 from rigging import HEAD, good, seen, tool
-from test_driver_deploy import write_wheel
+from site_admin import PASSWORD, admin_token, client, restore
+from wheel_building import write_wheel
 
 import labkeeper
 from labkeeper._access._first_contact import find_node
@@ -37,40 +36,10 @@ from labkeeper.driver._hosting._host_pairing import parse_code
 from labkeeper.driver._hosting._host_state import Claim, HostFiles, parse_request, refusal
 from labkeeper.testing._cluster import Node
 
-POWER, PID = "hall/heater/power", "hall/heater/pid"
-PASSWORD = "correct horse battery, 5 µA"
-
 
 @pytest.fixture
 def pc(tmp_path):
     return Computer(tmp_path / "pc")
-
-
-def admin_token(site):
-    return tomllib.loads(Path(site.env["LABKEEPER_CREDENTIALS"]).read_text())["site"][0]["token"]
-
-
-def client(site):
-    more = (
-        {"token": admin_token(site), "ca": site.nodes["lab-a"].data / "keys/ca.crt"}
-        if site.closed
-        else {}
-    )
-    return labkeeper.Lab(site.endpoints, timeout=60, **more)
-
-
-def deploy(pc, *options, status=0):
-    return pc.run(
-        "driver",
-        "deploy",
-        "heater",
-        "--segment",
-        "hall",
-        "--link",
-        f"host://{pc.address}",
-        *options,
-        status=status,
-    )
 
 
 def site_text(pc):
@@ -90,39 +59,8 @@ def site_text(pc):
     return file.read_text()
 
 
-def assert_controls(lab, pc, value):
-    good(lab, POWER)
-    assert lab.set(POWER, value, wait="verified").state == "verified"
-    assert pc.writes()[-1] == value
-
-
 def assert_is_told(lab, reason):
     seen(lab, POWER, lambda reading: reading.is_bad and reason in reading.why)
-
-
-def restore(site, backup, *options, lose_keys=False):
-    """Returns the command's warnings."""
-    node = site.nodes["lab-a"]
-    for other in site.nodes.values():
-        other.kill()
-    if lose_keys:
-        shutil.rmtree(node.data / "keys")
-    command = [
-        PROGRAM,
-        "restore",
-        backup,
-        "--config",
-        node.dir / "node.toml",
-        "--set-aside",
-        "--yes",
-        *options,
-    ]
-    result = subprocess.run(
-        command, env=site.env, stdin=subprocess.DEVNULL, capture_output=True, text=True
-    )
-    assert result.returncode == 0, result.stderr
-    node.start()
-    return result.stderr
 
 
 def test_engineer_logs_in_pairs_a_host_and_deploys_to_it(pc, tmp_path):

@@ -14,7 +14,7 @@ import pytest
 from conftest import LONG_LEASE
 from harness import PROGRAM, Site, until
 from rigging import HEAD, good, running, seen, state_of, tool
-from test_driver_deploy import write_wheel
+from wheel_building import write_wheel
 
 import labkeeper
 from labkeeper.driver._authoring._new import write_project

@@ -6,25 +6,12 @@ import re
 import runpy
 
 import pytest
+from doc_pages import run_page
 from harness import ROOT, until
 
 import labkeeper
 
 WATER = "cryo/chiller-1/outlet_temperature"
-
-
-def run_page(page, site, monkeypatch, directory):
-    monkeypatch.setenv("LABKEEPER_ENDPOINTS", site.endpoints)
-    monkeypatch.chdir(directory)
-    text, namespace = (ROOT / page).read_text(), {}
-    for block in re.finditer(r"^```python\n(.*?)^```", text, re.MULTILINE | re.DOTALL):
-        exec(
-            compile(
-                "\n" * text.count("\n", 0, block.start(1)) + block[1], str(ROOT / page), "exec"
-            ),
-            namespace,
-        )
-    return namespace
 
 
 @pytest.mark.parametrize(

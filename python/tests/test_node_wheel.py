@@ -5,7 +5,6 @@ the PATH.
 $LABKEEPER_WHEELS to the wheels of `make wheel`.
 """
 
-import contextlib
 import json
 import os
 import re
@@ -23,7 +22,7 @@ from pathlib import Path
 import pytest
 from harness import PROGRAM, ROOT, free_port, http, is_listening, until
 from rigging import running
-from test_wheel import copy_checkout, run
+from wheel_building import copy_checkout, run
 
 import labkeeper
 
@@ -58,24 +57,6 @@ def wheels(tmp_path):
         cwd=copy_checkout(tmp_path) / "python",
     )
     return tmp_path / "dist"
-
-
-@pytest.fixture
-def port():
-    """The demo's base port. Its other ports are reserved in the same way as by `free_port`."""
-    for base in iter(free_port, None):
-        others = range(base + 80, base + 120)
-        with contextlib.ExitStack() as reservations:
-            try:
-                for other in others:
-                    reservations.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind(
-                        ("127.0.0.1", other)
-                    )
-            except OSError:
-                continue
-            if not any(map(is_listening, others)):
-                yield base
-                return
 
 
 @pytest.mark.timeout(600)

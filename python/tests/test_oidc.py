@@ -3,35 +3,21 @@ at a real provider.
 """
 
 import contextlib
-import json
 import subprocess
 import sys
 import threading
-from http.server import BaseHTTPRequestHandler, HTTPServer
+from http.server import HTTPServer
 
 import pytest
 from conftest import LONG_LEASE
 from harness import DEADLINE_S, PROGRAM, Site, until
+from login_provider import Discovery
 from rigging import HEAD, running
-from test_driver_host import PASSWORD, restore
+from site_admin import PASSWORD, restore
 
 from labkeeper._access._first_contact import find_node
 
 PYTHON = [sys.executable, "-m", "labkeeper"]
-
-
-class Discovery(BaseHTTPRequestHandler):
-    def do_GET(self):
-        issuer = f"http://{self.headers['host']}"
-        self.send_response(200)
-        self.end_headers()
-        self.wfile.write(
-            json.dumps(
-                dict.fromkeys(
-                    ["issuer", "authorization_endpoint", "token_endpoint", "jwks_uri"], issuer
-                )
-            ).encode()
-        )
 
 
 @pytest.fixture

@@ -13,10 +13,10 @@ import numpy as np
 import pytest
 import qtpy
 from conftest import LAB, LONG_LEASE, settled
+from doc_pages import run_page
 from qtpy.QtCore import QEvent, Qt
 from qtpy.QtTest import QTest
 from qtpy.QtWidgets import QApplication, QWidget
-from test_examples import run_page
 
 import labkeeper
 from labkeeper.qt import (

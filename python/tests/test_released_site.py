@@ -22,8 +22,8 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from computer import Computer
 from harness import DEADLINE_S, PROGRAM, ROOT, Process, http, old_package, until
+from login_provider import Discovery
 from rigging import tool
-from test_oidc import Discovery
 
 RELEASES = ROOT / "tests/released"
 RELEASE_0_4, RELEASE_0_5 = RELEASES / "0.4.0", RELEASES / "0.5.0"

@@ -11,9 +11,9 @@ import numpy as np
 import pint
 import pytest
 import xarray
+from array_readings import reading
 from program_trials import resumed, trial
 from sample_programs import RESISTANCE, TARGET, TEMPERATURE, program
-from test_arrays_offline import reading
 
 import labkeeper
 from labkeeper._programs._run_record import ProgramRecord

@@ -14,10 +14,9 @@ from pathlib import Path
 
 import pytest
 from conftest import LONG_LEASE
+from demo_lab import demo
 from harness import DEADLINE_S, PROGRAM, ROOT, Site, free_port, http, is_listening, until
 from rigging import running, serving
-from test_demo_procedure import demo
-from test_node_wheel import port  # noqa: F401 (a fixture)
 
 from labkeeper.driver import Twin
 
@@ -179,7 +178,7 @@ def test_every_example_is_run_or_has_a_reason():
     assert unused == []
 
 
-def test_commands_for_the_demo(shell, tmp_path, port):  # noqa: F811
+def test_commands_for_the_demo(shell, tmp_path, port):
     addresses = {f"127.0.0.1:{7600 + offset}": f"127.0.0.1:{port + offset}" for offset in (80, 100)}
     shell.env["LABKEEPER_ENDPOINTS"] = f"127.0.0.1:{port}"
     with demo(tmp_path, port) as lab:
@@ -219,7 +218,7 @@ def run_dev(shell, page, replacements, base_port, tag):
     return process
 
 
-def test_driver_runs_with_labkeeper_dev(shell, port):  # noqa: F811
+def test_driver_runs_with_labkeeper_dev(shell, port):
     (shell.folder / "oven.py").write_text(first_python_block(README))
     with serving(Thermometer) as oven:
         addresses = {"10.1.0.40:4001": oven.address}
@@ -227,7 +226,7 @@ def test_driver_runs_with_labkeeper_dev(shell, port):  # noqa: F811
         assert press_ctrl_c(process) == 0
 
 
-def test_command_line_finds_the_first_instrument(shell, port):  # noqa: F811
+def test_command_line_finds_the_first_instrument(shell, port):
     bath_port = free_port()
     ports = {"9999": bath_port}
     lewis, _dev, *others = commands_of(INSTRUMENT, ports)

@@ -1,7 +1,5 @@
 """The package as users install it: in an empty environment, outside the checkout."""
 
-import shutil
-import subprocess
 import sys
 import tomllib
 import venv
@@ -9,6 +7,7 @@ import zipfile
 
 import pytest
 from harness import ROOT
+from wheel_building import copy_checkout, run
 
 import labkeeper
 
@@ -25,10 +24,6 @@ try:
 except ImportError as error:
     print(error)
 """  # noqa: E501
-
-
-def run(*command, **more):
-    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, **more).stdout
 
 
 def install_and_connect(site, directory, *requirements):
@@ -53,16 +48,6 @@ def install_and_connect(site, directory, *requirements):
     }
     output = run(python, "-I", "-c", FIRST_SCRIPT, cwd=directory, env=site.env)
     assert output == "verified V\nto_pandas() needs pandas: pip install 'labkeeper[pandas]'\n"
-
-
-def copy_checkout(tmp_path):
-    """Copies the package's files as a fresh clone has them, without generated files."""
-    ignored = shutil.ignore_patterns(".*", "__pycache__", "dist", "descriptors.bin", "demo.toml")
-    for folder in ("python", "proto/labkeeper", "deploy/demo"):
-        shutil.copytree(ROOT / folder, tmp_path / "checkout" / folder, ignore=ignored)
-    for file in (*ROOT.glob("LICENSE-*"), ROOT / ".gitignore"):
-        shutil.copy(file, tmp_path / "checkout")
-    return tmp_path / "checkout"
 
 
 @pytest.fixture

@@ -8,8 +8,9 @@ import pytest
 from computer import HEATER, WINDOWS, Computer
 from conftest import LONG_LEASE
 from harness import Site, until
+from hosted_heater import PID, assert_controls, deploy
 from rigging import HEAD, good
-from test_driver_host import PID, admin_token, assert_controls, client, deploy
+from site_admin import admin_token, client
 
 from labkeeper.driver._code import Code
 from labkeeper.driver._deployment import _remote
