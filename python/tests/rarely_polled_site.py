@@ -3,7 +3,6 @@
 from harness import until
 
 import labkeeper
-import labkeeper.aio
 
 DEVICE = """
 segment = "hall"
