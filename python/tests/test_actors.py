@@ -163,9 +163,9 @@ def test_failed_timer_waits_no_longer_than_its_period(monkeypatch, every, pause_
     monkeypatch.setattr(TimerThread, "_is_suspended", lambda _: False)
     monkeypatch.setattr("labkeeper._programs._timers.time", Mock(monotonic=lambda: 100))
     actor = type("Loop", (Actor,), {"tick": timer(every=every)(lambda self: None)})()
-    vars(actor).update(_hello=Mock(device="hall/loop"), lab=Mock())
+    vars(actor).update(lab=Mock())
 
-    timers = TimerThread(actor)
+    timers = TimerThread(actor, "hall/loop", transactions=Mock(), events=Mock())
     timers._send_expiry("tick")
     assert timers._failures["tick"][1] == 100 + pause_s
 

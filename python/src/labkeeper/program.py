@@ -44,6 +44,7 @@ from .driver._declarations._class import Driver, Kept, Tag, Value, may_be_hidden
 from .driver._execution._actor_errors import ActorErrors
 from .driver._execution._blocking import redirect_sleep
 from .driver._execution._clock_reads import report_clock_reads
+from .driver._execution._events import Events
 from .driver._execution._port import ConfigError
 from .driver._execution._transactions import Transactions
 from .errors import LabError, Rejected, Superseded, Unreachable
@@ -98,6 +99,7 @@ class Actor(Driver):
     # keys. `Unreachable` therefore ends the process, and the next process gets the new keys.
     expected = tuple(kind for kind in LabError.__subclasses__() if kind is not Unreachable)
     _hello: Any
+    _labkeeper_events: Events
     _transactions: Transactions | None = None
     _timers: TimerThread | None = None
     _actor_errors: ActorErrors | None = None
@@ -142,10 +144,12 @@ class Actor(Driver):
                 vars(self)[name] = member.plain(value)
 
         if self._transactions and not isinstance(self, _Runnable):
-            self.lab._session.sender = partial(self._sender, self._transactions)
+            lab.session.sender = partial(self._sender, self._transactions)
             lab.on_request = self._note_request
             if not self._timers:
-                self._timers = TimerThread(self)
+                self._timers = TimerThread(
+                    self, self._hello.device, self._transactions, self._labkeeper_events
+                )
                 self._timers.start()
 
     def __init_subclass__(cls) -> None:

@@ -7,9 +7,12 @@ import threading
 import time
 import traceback
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ..driver._execution._interrupts import Interrupted
+
+if TYPE_CHECKING:
+    from ..driver._execution._events import Events
 
 # How long a failed call is reported. The next call may succeed before a poll has seen the failure.
 _REPORT_S = 10.0
@@ -17,9 +20,10 @@ _REPORT_S = 10.0
 
 class FastTimer:
     def __init__(
-        self, actor: Any, name: str, method: Callable[[Any], object], every_s: float
+        self, actor: Any, events: Events, name: str, method: Callable[[Any], object], every_s: float
     ) -> None:
         self._actor = actor
+        self._events = events
         self._name = name
         self._method = method
         self._every_s = every_s
@@ -44,14 +48,14 @@ class FastTimer:
         while True:
             time.sleep(self._every_s - time.monotonic() % self._every_s)
             if self.is_running():
-                self._actor._labkeeper_events.call_soon(self._name, self._call)
+                self._events.call_soon(self._name, self._call)
 
     def _call(self) -> None:
         if not self.is_running():
             return
 
         try:
-            with self._actor._labkeeper_events.transaction():
+            with self._events.transaction():
                 self._method(self._actor)
         except Interrupted:
             raise

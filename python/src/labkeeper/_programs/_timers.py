@@ -18,17 +18,20 @@ import threading
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import Any, cast, overload
+from typing import TYPE_CHECKING, Any, cast, overload
 
 from .._client._sync import execute_plan
 from .._formats._time import Duration, seconds
 from .._plans._commands import MAILBOX_S
 from ..driver._declarations._class import Action, Kept, Tag, handlers, members
-from ..driver._execution._transactions import STORE_ACTION
+from ..driver._execution._transactions import STORE_ACTION, Transactions
 from ..driver._links._link import DeviceError
 from ..errors import InDoubt, Rejected
 from ._fast_timer import FastTimer
 from ._journal import truncate
+
+if TYPE_CHECKING:
+    from ..driver._execution._events import Events
 
 # How often the due times are checked. It is of the order of the three commits that each expiry
 # takes.
@@ -108,7 +111,7 @@ class Timer:
         return None if due == _STOPPED else max(0.0, due - _now(self._actor))
 
     def __call__(self, even_if_not_due: bool = True) -> None:
-        self._action._method(self._actor, even_if_not_due)
+        self._action.expire(self._actor, even_if_not_due)
 
 
 class TimerAction(Action):
@@ -205,6 +208,10 @@ class TimerAction(Action):
     def __get__(self, actor: object, owner: type) -> Timer:
         return Timer(actor, self)
 
+    def expire(self, actor: object, even_if_not_due: bool) -> None:
+        """Runs the action, with the write guard that the runtime has put around it."""
+        self._method(actor, even_if_not_due)
+
     def _next_due(self, due: float, now: float) -> float:
         """A periodic timer keeps its phase, unless it has missed a whole period. Missed expiries
         are not made up for.
@@ -255,8 +262,11 @@ class TimerThread:
     second time.
     """
 
-    def __init__(self, actor: Any) -> None:
+    def __init__(self, actor: Any, device: str, transactions: Transactions, events: Events) -> None:
         self._actor = actor
+        self._device = device
+        self._transactions = transactions
+        self._events = events
         self._timers = {
             name: member
             for name, member in members(type(actor)).items()
@@ -267,7 +277,7 @@ class TimerThread:
         # The due times that this process has set. A pause after an outage does not apply to them.
         self.started: dict[str, float] = {}
         self.fast = {
-            name: FastTimer(actor, name, member.method, member.every_s or 0)
+            name: FastTimer(actor, events, name, member.method, member.every_s or 0)
             for name, member in self._timers.items()
             if member.is_fast
         }
@@ -318,14 +328,14 @@ class TimerThread:
         return name not in self._failures or time.monotonic() >= self._failures[name][1]
 
     def _store_changes(self) -> None:
-        if not self._actor._transactions.unstored:
+        if not self._transactions.unstored:
             self._failures.pop(STORE_ACTION, None)
         elif self._may_retry(STORE_ACTION) and self._take_store_turn():
             self._send(STORE_ACTION, True, "a kept tag has changed", _FAST_BELOW_S)
 
         # An actor without timers has only the alarm of its subscriptions.
         error, _ = self._failures.get(STORE_ACTION, ("", 0))
-        self._actor._labkeeper_events.report(STORE_ACTION, error)
+        self._events.report(STORE_ACTION, error)
 
     def _take_store_turn(self) -> bool:
         now = time.monotonic()
@@ -351,11 +361,10 @@ class TimerThread:
         """Whether the timers wait after an outage. The site would hold back an expiry, and all
         later messages behind it.
         """
-        device = self._actor._hello.device
         try:
             run = execute_plan(
                 self._actor.lab,
-                lambda session: session.call("RunService/GetRun", device=device, limit=1),
+                lambda session: session.call("RunService/GetRun", device=self._device, limit=1),
             )
         except (InDoubt, Rejected):
             return False
@@ -368,7 +377,7 @@ class TimerThread:
         self._send(name, False, "the timer is due", self._timers[name].retry_s)
 
     def _send(self, name: str, value: bool, reason: str, retry_s: float) -> None:
-        tag = self._actor._tag_path(name)
+        tag = f"{self._device}/{name}"
         sent_at = time.monotonic()
         outcome = self._actor.lab.call(
             tag, value, reason=reason, expires=MAILBOX_S, timeout=MAILBOX_S, check=False
