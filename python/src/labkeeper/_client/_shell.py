@@ -11,7 +11,7 @@ import time
 import weakref
 from collections.abc import Callable, Iterator
 from datetime import datetime
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Generic, Protocol, Self, TypeVar
 
 from .._access._settings import IDLE_CONNECTIONS_MAX, IDLE_MAX_S, Endpoints, File, Settings
 from .._formats._time import Duration, from_ns
@@ -67,6 +67,18 @@ class Shell(Generic[C]):
         # garbage-collected.
         self._subscriptions: set[SubscriptionState] = set()
         weakref.finalize(self, _close_all, self._idle)
+
+    @classmethod
+    def _with_session_of(cls, client: Shell[Any]) -> Self:
+        """Returns a client that shares another's session, but has its own connections. The caller
+        must close it.
+        """
+        new = cls.__new__(cls)
+        new._settings = client._settings
+        new._session = client._session
+        new._idle = {}
+        new._subscriptions = set()
+        return new
 
     @property
     def endpoints(self) -> tuple[str, ...]:
@@ -163,6 +175,11 @@ class Shell(Generic[C]):
             idle.append((connection, time.monotonic()))
         else:
             connection.close()
+
+
+def session_of(client: Shell[Any]) -> Session:
+    """Returns the session of a client, which is no part of the API."""
+    return client._session
 
 
 def with_signature_of(

@@ -10,6 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Generator, Iterable, Mapping
 from contextlib import closing, suppress
+from copy import copy
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, cast
 
 from .._access._settings import BACKLOG_BYTES_MAX, NODE_NAME, Endpoints, File, Settings, address
@@ -25,6 +26,7 @@ from .._plans import (
     _measure,
     _presets,
     _screens,
+    _selection,
     _set_and_measure,
     _tags,
     _until,
@@ -37,7 +39,7 @@ from .._records._run_table import RunData
 from .._rpc._core import Call, OpenStream, Plan, ReadStream, Sleep
 from .._rpc._session import Session
 from .._rpc._web import GrpcWebCodec, TransportError
-from ..errors import LabError
+from ..errors import LabError, Rejected
 from ..tables import Update
 from ..types import Outcome, Reading
 from . import _devices
@@ -489,16 +491,34 @@ def execute_plan(
     return lab._execute(plan(lab._session, *args, **kwargs))
 
 
+def countersign_as(lab: Lab, selection: _selection.Selection, name: str, password: str) -> None:
+    """Logs the second user in, countersigns, and logs that user out. The identity of `lab` does not
+    change.
+    """
+    # A client with a token uses TLS or the loopback interface, so this check also protects the
+    # password.
+    if not lab._settings.token:
+        raise Rejected(
+            "the user of this screen is not logged in",
+            "LAB8001",
+            "Run `labkeeper login`, and restart the screen.",
+        )
+
+    with Lab(lab.endpoints, token="", timeout=lab._session.timeout) as second:
+        second._settings = copy(lab._settings)
+        second._settings.token = execute_plan(lab, _selection.log_in, name, password)
+        try:
+            execute_plan(second, _selection.countersign, selection)
+        finally:
+            with suppress(LabError):
+                execute_plan(second, lambda session: session.call("AccessService/Logout"))
+
+
 def names_for_completion(client: Shell[Any]) -> list[str]:
     """Returns the names of all devices and tags. Completion cannot await, so this uses a blocking
     connection for either client.
     """
-    blocking = Lab.__new__(Lab)
-    blocking._settings = client._settings
-    blocking._idle = {}
-    blocking._subscriptions = set()
-    blocking._session = client._session
-    with blocking, suppress(LabError):
+    with Lab._with_session_of(client) as blocking, suppress(LabError):
         return execute_plan(blocking, _devices.names)
     return []
 

@@ -5,8 +5,6 @@ a second user.
 from __future__ import annotations
 
 import math
-from contextlib import suppress
-from copy import copy
 
 from qtpy.QtCore import QTimer
 from qtpy.QtWidgets import (
@@ -20,10 +18,9 @@ from qtpy.QtWidgets import (
     QWidget,
 )
 
-from .._client._sync import Lab, execute_plan
+from .._client._sync import countersign_as, execute_plan
 from .._plans import _selection
 from .._plans._selection import Selection
-from ..errors import LabError, Rejected
 from ._label import GREY, RED, MessageLabel
 from .feed import Feed
 
@@ -160,26 +157,3 @@ class ConfirmDialog(QDialog):
                 lambda _: None,
             )
         self.deleteLater()
-
-
-def countersign_as(lab: Lab, selection: Selection, name: str, password: str) -> None:
-    """Logs the second user in, countersigns, and logs that user out. The identity of `lab` does not
-    change.
-    """
-    # A client with a token uses TLS or the loopback interface, so this check also protects the
-    # password.
-    if not lab._settings.token:
-        raise Rejected(
-            "the user of this screen is not logged in",
-            "LAB8001",
-            "Run `labkeeper login`, and restart the screen.",
-        )
-
-    with Lab(lab.endpoints, token="", timeout=lab._session.timeout) as second:
-        second._settings = copy(lab._settings)
-        second._settings.token = execute_plan(lab, _selection.log_in, name, password)
-        try:
-            execute_plan(second, _selection.countersign, selection)
-        finally:
-            with suppress(LabError):
-                execute_plan(second, lambda session: session.call("AccessService/Logout"))

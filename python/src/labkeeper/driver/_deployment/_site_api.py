@@ -8,7 +8,8 @@ import sys
 from pathlib import Path
 from typing import Any, TypeVar
 
-from ..._client._sync import Lab
+from ..._client._shell import session_of
+from ..._client._sync import Lab, execute_plan
 from ..._formats._output import echo
 from ..._rpc._core import Plan
 from ..._rpc._session import make_id
@@ -33,10 +34,10 @@ class SiteApi(Site):
             self._lab = Lab(endpoint, actor=actor, timeout=timeout or "10s")
         except ValueError as error:
             raise ConfigError(str(error)) from None
-        self._session = self._lab._session
+        self._session = session_of(self._lab)
 
     def execute(self, plan: Plan[T]) -> T:
-        return self._lab._execute(plan)
+        return execute_plan(self._lab, lambda _: plan)
 
     def call(
         self, method: str, *, waits: float = 0.0, is_write: bool = False, **fields: Any
