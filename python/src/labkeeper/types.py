@@ -72,10 +72,13 @@ class Via:
             )
         return self._lab
 
-    # With the asyncio client, the next three methods return awaitables.
+    # With the asyncio client, the next four methods return awaitables.
 
     def execute(self, plan: Any) -> Any:
         return self.lab._execute(plan)
+
+    def wait_on(self, outcome: Outcome, until: Wait, timeout: Duration | None, check: bool) -> Any:
+        return self.lab._wait_on(outcome, until, timeout, check)
 
     def steer_ramp(self, tag: str, how: str, reason: str) -> Any:
         return self.lab._steer(tag, how, reason)
@@ -404,7 +407,7 @@ class Outcome:
             >>> outcome.wait("1min").state
             'verified'
         """
-        return self._via.lab._wait_on(self, until, timeout, check)
+        return self._via.wait_on(self, until, timeout, check)
 
     def cancel(self, reason: str = "") -> Any:
         """Cancels the command if it has not started, or asks a long action to stop, and returns the

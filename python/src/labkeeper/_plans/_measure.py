@@ -105,8 +105,7 @@ def _measure_axes(
         response = yield from _request(session, missing, until)
         messages = {reading.tag: reading for reading in response.tags}
         arrays = yield from _arrays.fetch_measured(session, messages, until)
-        axes = _tags.to_readings(missing, messages)
-        axes._arrays = arrays or {}
+        axes = _tags.to_readings(missing, messages, arrays)
         found |= {tag: axes[tag] for tag in arrays or {}}
 
     usable = {tag for tag, axis in found.items() if not axis.is_bad and axis.value is not None}
