@@ -7,12 +7,10 @@ import threading
 import time
 import traceback
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from ..driver._execution._events import Events
 from ..driver._execution._interrupts import Interrupted
-
-if TYPE_CHECKING:
-    from ..driver._execution._events import Events
 
 # How long a failed call is reported. The next call may succeed before a poll has seen the failure.
 _REPORT_S = 10.0

@@ -18,20 +18,18 @@ import threading
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, cast, overload
+from typing import Any, cast, overload
 
 from .._client._sync import execute_plan
 from .._formats._time import Duration, seconds
 from .._plans._commands import MAILBOX_S
 from ..driver._declarations._class import Action, Kept, Tag, handlers, members
+from ..driver._execution._events import Events
 from ..driver._execution._transactions import STORE_ACTION, Transactions
 from ..driver._links._link import DeviceError
 from ..errors import InDoubt, Rejected
 from ._fast_timer import FastTimer
 from ._journal import truncate
-
-if TYPE_CHECKING:
-    from ..driver._execution._events import Events
 
 # How often the due times are checked. It is of the order of the three commits that each expiry
 # takes.
