@@ -47,7 +47,7 @@ impl Interlocks {
     }
 
     /// Ends an interlock's defeat, and latches it if it is a `protect` interlock that is tripped.
-    /// Returns whether it was defeated.
+    /// Returns whether it was defeated. The caller must then start the forcing.
     fn clear_defeat(&mut self, site: &SiteSpec, interlock: &Name) -> bool {
         let stage = site
             .interlocks
