@@ -41,15 +41,13 @@ class Reference:
     def add_import(self, numbers):
         """Adds a column of a file. A value holds for ten usual intervals, or for an hour.
 
-        A column that only corrects recorded samples fills no gap of more than a minute.
+        Between two corrections of recorded samples, it holds for a minute.
         """
         pairs = list(itertools.pairwise(numbers))
         hold = max(HOUR, 10 * statistics.median_high(b - a for a, b in pairs))
-        if numbers.keys() <= self.recorded.keys():
-            hold = MINUTE
-
         for earlier, later in pairs:
-            if later - earlier <= hold:
+            are_corrections = earlier in self.recorded and later in self.recorded
+            if later - earlier <= (MINUTE if are_corrections else hold):
                 self.imported_slots.update(range(earlier, later))
 
         samples = {slot: (number, "K") for slot, number in numbers.items()}

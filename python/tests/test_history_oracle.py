@@ -124,9 +124,11 @@ class Lab:
         spike = list(self.references["corrected"].recorded)[first : first + 40]
         self.load({"corrected": dict.fromkeys(spike, 4.0)})
 
-        # The gap lies between these two.
+        # The gap lies between two corrections. The file's last row has a time of its own.
         recorded = list(self.references["spiked"].recorded)
-        self.load({"spiked": dict.fromkeys([recorded[first], recorded[-first - 1]], 4.0)})
+        before, after = recorded[first], recorded[-first - 100]
+        added = min(set(range(after, recorded[-1])).difference(recorded))
+        self.load({"spiked": dict.fromkeys([before, after, added], 4.0)})
 
         bad = self.references["filled"].recorded
         spare = self.draw_column(self.outage)

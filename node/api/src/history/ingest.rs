@@ -20,7 +20,7 @@ use labkeeper_model::site::{SiteSpec, TagSpec, ValueType};
 use labkeeper_model::{ErrorCode, Name, NodeId, Scope};
 use labkeeper_proto::v1;
 use labkeeper_recorder::Keep;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum samples per message. At 17 bytes or more each, they take 4.5 MB.
 const SAMPLES_MAX: usize = 262_144;
@@ -376,6 +376,7 @@ impl ImportOptions {
             samples,
             hold_ms: self.hold_ms,
             tag_holds_ms: BTreeMap::new(),
+            corrections: BTreeSet::new(),
             coverage: self.coverage.clone(),
         }
     }

@@ -111,7 +111,7 @@ impl History {
                 context,
                 rows_max: ROWS_MAX,
             };
-            let overlap = history
+            let mut overlap = history
                 .recorder
                 .compare_import(&import)
                 .map_err(read_error)?;
@@ -146,7 +146,7 @@ impl History {
                 .map(|header| format!("{}/{}", batch.segment, header.tag));
             let skipped_by_tag = names.zip(counts).filter(|(_, count)| *count > 0).collect();
 
-            overlap.limit_holds(&mut batch);
+            batch.corrections = std::mem::take(&mut overlap.corrections);
             remove(&mut batch.samples, &overlap.skipped);
             remove(&mut rollups, &overlap.skipped);
             Ok(ComparedBatch {

@@ -284,6 +284,7 @@ mod tests {
                     samples: samples.collect(),
                     hold_ms: 3_600_000,
                     tag_holds_ms: Default::default(),
+                    corrections: Default::default(),
                     coverage: None
                 })
                 .await

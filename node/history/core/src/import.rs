@@ -92,6 +92,8 @@ pub struct ImportBatch {
     pub hold_ms: i64,
     /// The same for the tags that have a time of their own, by their numbers.
     pub tag_holds_ms: BTreeMap<u32, i64>,
+    /// The time and the tag number of each sample that has the time of a recorded one.
+    pub corrections: BTreeSet<(i64, u32)>,
     /// The period and the gaps of restored history. Without it, they are derived from the samples
     /// and `hold_ms`.
     pub coverage: Option<Coverage>,
@@ -415,6 +417,7 @@ impl ImportWriter {
             mut samples,
             hold_ms,
             tag_holds_ms,
+            corrections,
             coverage,
             ..
         } = batch;
@@ -443,7 +446,9 @@ impl ImportWriter {
         }
 
         let hold_of = |tag: u32| tag_holds_ms.get(&tag).copied().unwrap_or(hold_ms);
-        let periods = self.last_samples.periods(&header.tags, &samples, hold_of);
+        let periods = self
+            .last_samples
+            .periods(&header.tags, &samples, hold_of, &corrections);
 
         for mut piece in split_into_pieces(&periods, samples, hold_ms) {
             let previous = self

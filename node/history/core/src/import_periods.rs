@@ -13,7 +13,7 @@ use crate::files::{DAY_MS, day_of};
 use crate::gap::GapReason;
 use crate::record::{Loss, TagHeader, TagPeriod, TagSample};
 use crate::trend::HOUR_MS;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// The longest pause through which a value holds. It allows for a sample each year, and bounds how
@@ -22,6 +22,10 @@ pub const HOLD_MS_MAX: i64 = 400 * DAY_MS;
 
 /// A value in a file holds for this many of its tag's usual intervals, and at least for an hour.
 const HOLD_INTERVALS: i64 = 10;
+
+/// The longest pause between two corrections through which a value holds. Without any, a corrected
+/// export would store a period for each of its samples.
+const CORRECTION_HOLD_MS: i64 = 60_000;
 
 /// Returns the longest pause through which a value in a file holds. `times_ms` are its tag's sorted
 /// timestamps.
@@ -53,10 +57,25 @@ pub(crate) struct Piece {
     pub(crate) samples: Vec<TagSample>,
 }
 
-/// The time of the sample that was imported last for each "device/tag". A later batch continues
-/// from it.
+/// An imported sample at one end of a pause.
+#[derive(Clone, Copy, Debug)]
+struct PauseEnd {
+    time_ms: i64,
+    is_correction: bool,
+}
+
+/// Returns whether a value holds from one sample to the next.
+fn is_held(earlier: PauseEnd, later: PauseEnd, mut hold_ms: i64) -> bool {
+    // Two corrections say nothing about the time between them, so an outage there stays a gap.
+    if earlier.is_correction && later.is_correction {
+        hold_ms = hold_ms.min(CORRECTION_HOLD_MS);
+    }
+    (0..=hold_ms).contains(&(later.time_ms - earlier.time_ms))
+}
+
+/// The sample that was imported last for each "device/tag". A later batch continues from it.
 #[derive(Debug, Default)]
-pub(crate) struct LastSamples(BTreeMap<String, i64>);
+pub(crate) struct LastSamples(BTreeMap<String, PauseEnd>);
 
 impl LastSamples {
     /// Makes the next batch of "device/tag" start with its own first sample.
@@ -71,6 +90,7 @@ impl LastSamples {
         tags: &[TagHeader],
         samples: &[TagSample],
         hold_ms: impl Fn(u32) -> i64,
+        corrections: &BTreeSet<(i64, u32)>,
     ) -> Vec<TagPeriod> {
         let names: BTreeMap<u32, &str> = tags
             .iter()
@@ -80,22 +100,24 @@ impl LastSamples {
         let mut periods = vec![];
         for same_tag in samples.chunk_by(|a, b| a.tag == b.tag) {
             let tag = same_tag[0].tag;
-            let pauses_ms = 0..=hold_ms(tag).min(HOLD_MS_MAX);
-            let is_held =
-                |earlier_ms: i64, later_ms: i64| pauses_ms.contains(&(later_ms - earlier_ms));
+            let hold_ms = hold_ms(tag).min(HOLD_MS_MAX);
+            let end_at = |sample: &TagSample| PauseEnd {
+                time_ms: sample.time_ms,
+                is_correction: corrections.contains(&(sample.time_ms, tag)),
+            };
 
             let name = names.get(&tag).copied().unwrap_or_default();
-            let last_ms = same_tag[same_tag.len() - 1].time_ms;
-            let mut previous_ms = self.0.insert(name.to_owned(), last_ms);
+            let last = end_at(&same_tag[same_tag.len() - 1]);
+            let mut previous = self.0.insert(name.to_owned(), last);
 
-            for run in same_tag.chunk_by(|a, b| is_held(a.time_ms, b.time_ms)) {
-                let first_ms = run[0].time_ms;
-                let continued_ms = previous_ms
+            for run in same_tag.chunk_by(|a, b| is_held(end_at(a), end_at(b), hold_ms)) {
+                let first = end_at(&run[0]);
+                let continued = previous
                     .take()
-                    .filter(|time_ms| is_held(*time_ms, first_ms));
+                    .filter(|previous| is_held(*previous, first, hold_ms));
                 periods.push(TagPeriod {
                     tag,
-                    from_ms: continued_ms.unwrap_or(first_ms),
+                    from_ms: continued.unwrap_or(first).time_ms,
                     to_ms: run[run.len() - 1].time_ms,
                 });
             }

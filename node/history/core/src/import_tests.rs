@@ -38,6 +38,7 @@ fn batch(samples: &[(i64, f64)]) -> ImportBatch {
             .collect(),
         hold_ms: HOUR_MS,
         tag_holds_ms: Default::default(),
+        corrections: Default::default(),
         coverage: None,
     }
 }
@@ -399,7 +400,7 @@ proptest! {
 
         let tags: Vec<TagHeader> =
             (0..4).map(|number| TagHeader { number, tag: number.to_string(), ..batch(&[]).tags.remove(0) }).collect();
-        let periods = LastSamples::default().periods(&tags, &samples, |_| HOUR_MS);
+        let periods = LastSamples::default().periods(&tags, &samples, |_| HOUR_MS, &Default::default());
         let pieces = split_into_pieces(&periods, samples, HOUR_MS);
         let actual: Vec<usize> = pieces.iter().map(|piece| piece.samples.len()).collect();
         prop_assert_eq!(actual, expected.collect::<Vec<_>>());

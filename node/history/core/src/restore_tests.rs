@@ -79,6 +79,7 @@ fn restored(requests: &[v1::IngestHistoryRequest], name: &str) -> (Vec<i64>, Vec
             samples,
             hold_ms: 1,
             tag_holds_ms: Default::default(),
+            corrections: Default::default(),
             coverage,
         };
         for record in import.append(batch, NOW_MS) {

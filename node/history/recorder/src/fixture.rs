@@ -233,6 +233,7 @@ pub(crate) fn import_batch(samples: impl Iterator<Item = (u64, f64)>) -> ImportB
         samples: samples.map(sample).collect(),
         hold_ms: HOUR_MS,
         tag_holds_ms: Default::default(),
+        corrections: Default::default(),
         coverage: None,
     }
 }

@@ -246,9 +246,9 @@ fn keep_existing_leaves_out_the_last_sample_of_a_rollup() {
     assert!(skipped(&[1_800, 2_700]).is_empty());
 }
 
-/// Records for 20 seconds before and after an outage of three days. Imports two samples with a long
+/// Records for 20 seconds before and after an outage of three days. Imports batches with a long
 /// hold, and returns whether the outage is still a gap.
-fn outage_stays_after_import(seconds: [u64; 2]) -> bool {
+fn outage_stays_after_import(batches: &[&[u64]]) -> bool {
     let disks = Disks::default();
     let mut node = TestNode::start(&disks.samples, DAY).expect("disk space");
     for (epoch, start) in [(1, DAY), (2, 4 * DAY)] {
@@ -259,11 +259,13 @@ fn outage_stays_after_import(seconds: [u64; 2]) -> bool {
     }
     disks.compact(&node, 4 * DAY + 700, 400);
 
-    let mut batch = import_batch(seconds.map(|second| (second, 4.2)).into_iter());
-    batch.hold_ms = 30 * DAY_MS;
-    let overlap = compare_keeping(&node, &batch, Keep::Rollups).expect("few rows");
-    overlap.limit_holds(&mut batch);
-    import(&mut node, 5 * DAY, batch);
+    for seconds in batches {
+        let mut batch = import_batch(seconds.iter().map(|second| (*second, 4.2)));
+        let overlap = compare_keeping(&node, &batch, Keep::Rollups).expect("few rows");
+        batch.corrections = overlap.corrections;
+        batch.hold_ms = 30 * DAY_MS;
+        import(&mut node, 5 * DAY, batch);
+    }
 
     let outage = 2 * DAY_MS..3 * DAY_MS;
     let history = node
@@ -274,12 +276,15 @@ fn outage_stays_after_import(seconds: [u64; 2]) -> bool {
 
 #[test]
 fn corrections_of_two_spikes_leave_the_outage_between_them() {
-    assert!(outage_stays_after_import([DAY + 5, 4 * DAY + 5]));
+    let [before, after] = [DAY + 5, 4 * DAY + 5];
+    assert!(outage_stays_after_import(&[&[before, after]]));
+    assert!(outage_stays_after_import(&[&[before], &[after]]));
+    assert!(outage_stays_after_import(&[&[before, after, after + 100]]));
 }
 
 #[test]
 fn sparse_import_with_a_time_of_its_own_fills_an_outage() {
-    assert!(!outage_stays_after_import([DAY + 5, 4 * DAY - 5]));
+    assert!(!outage_stays_after_import(&[&[DAY + 5, 4 * DAY - 5]]));
 }
 
 /// Returns the last sample of the first day in `quarters(450, _)`, with another value.

@@ -7,17 +7,13 @@ use crate::recorder::Recorder;
 use crate::segment_query::{Layers, SegmentQuery};
 use crate::sources::SourceSet;
 use labkeeper_history::files::day_of;
-use labkeeper_history::import::{ImportBatch, import_segment};
+use labkeeper_history::import::import_segment;
 use labkeeper_history::import_overlap::{count_between, has_sample_at, is_vacant, replaced_time};
 use labkeeper_history::query::QueryContext;
 use labkeeper_history::record::TagSample;
 use labkeeper_history::span::ChunkSpan;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-
-/// The longest pause between two corrections that is stored as covered. Without any, a corrected
-/// export would store a period for each of its samples.
-const CORRECTION_HOLD_MS: i64 = 60_000;
 
 /// The imported samples of one segment, with the options of their comparison.
 pub struct ImportComparison<'a> {
@@ -53,22 +49,8 @@ pub struct Overlap {
     pub skipped: BTreeSet<usize>,
     /// The number of samples of earlier imports that remain between the new ones.
     pub interleaved: u64,
-    /// The numbers of the tags that have a sample at a time at which none was recorded.
-    with_new_times: BTreeSet<u32>,
-}
-
-impl Overlap {
-    /// Shortens the hold of each tag whose samples only correct recorded ones. They say nothing about
-    /// the time between them, so an outage there must stay a gap.
-    pub fn limit_holds(&self, batch: &mut ImportBatch) {
-        for tag in &batch.tags {
-            if !self.with_new_times.contains(&tag.number) {
-                let own_hold = batch.tag_holds_ms.entry(tag.number);
-                let hold_ms = own_hold.or_insert(batch.hold_ms);
-                *hold_ms = CORRECTION_HOLD_MS.min(*hold_ms);
-            }
-        }
-    }
+    /// The time and the tag number of each sample that has the time of a recorded one.
+    pub corrections: BTreeSet<(i64, u32)>,
 }
 
 /// Why an import cannot be compared with the history.
@@ -258,11 +240,6 @@ impl Recorder {
             let tag = &tags[number as usize];
             let measured = recorded_reader.read_tag(tag)?;
 
-            let mut times_ms = same_tag.iter().map(|index| samples[*index].time_ms);
-            if !times_ms.all(|time_ms| has_sample_at(&measured, time_ms)) {
-                overlap.with_new_times.insert(number);
-            }
-
             if may_skip {
                 let with_imports = both_reader.as_mut().map(|reader| reader.read_tag(tag));
                 let with_imports = with_imports.transpose()?;
@@ -288,6 +265,12 @@ impl Recorder {
             overlap
                 .replaced
                 .extend(replaced_ms.map(|time_ms| (time_ms, number)));
+
+            let times_ms = same_tag.iter().map(|index| samples[*index].time_ms);
+            let corrected_ms = times_ms.filter(|time_ms| has_sample_at(&measured, *time_ms));
+            overlap
+                .corrections
+                .extend(corrected_ms.map(|time_ms| (time_ms, number)));
         }
 
         recorded.check()?;

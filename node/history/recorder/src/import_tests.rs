@@ -43,6 +43,7 @@ fn batch(node: u64, seconds: std::ops::Range<u64>, value: f64) -> ImportBatch {
         samples: seconds.map(sample).collect(),
         hold_ms: 60_000,
         tag_holds_ms: Default::default(),
+        corrections: Default::default(),
         coverage: None,
     }
 }

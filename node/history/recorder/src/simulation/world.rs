@@ -287,6 +287,7 @@ impl World {
             samples,
             hold_ms: 20_000,
             tag_holds_ms: Default::default(),
+            corrections: Default::default(),
             coverage: None,
         };
         drop(
