@@ -48,7 +48,7 @@ pub(crate) fn apply(
 
         // A recording has no rollup before its first reading. An imported value would hold until then.
         for &hour in &extent.overlapping_hours {
-            if overlay.first_rollup_ms(hour).is_none() && is_rolled_up(recorded, hour) {
+            if overlay.first_rollup_ms(hour).is_none() && is_rolled_up(recorded, hour, to_ms) {
                 outdated.insert(hour);
             }
         }
@@ -97,15 +97,17 @@ pub(crate) fn apply(
     }
 }
 
-/// Returns whether a recording reaches into an hour, and is read from its hourly rollups.
-fn is_rolled_up(recorded: &[TagPart<'_>], hour: i64) -> bool {
+/// Returns whether a recording reaches into an hour, and is read from its hourly rollups. One that
+/// starts at `to_ms` or later is no part of the answer, and its samples may still exist.
+fn is_rolled_up(recorded: &[TagPart<'_>], hour: i64, to_ms: i64) -> bool {
     let start_ms = hour * HOUR_MS;
+    let end_ms = to_ms.min(start_ms + HOUR_MS);
     let hourly = recorded.iter().filter(|part| part.is_hourly);
 
     // A day's first chunk can start just before its midnight.
     hourly.flat_map(chunks_with_tag).any(|chunk| {
         let is_same_day = day_of(chunk.to_ms) == day_of(start_ms);
-        is_same_day && chunk.from_ms < start_ms + HOUR_MS && start_ms < chunk.to_ms
+        is_same_day && chunk.from_ms < end_ms && start_ms < chunk.to_ms
     })
 }
 
